@@ -1,4 +1,4 @@
-//! Consumers that do not read their responses hold a bounded amount of broker memory, and block
+//! Consumers that do not read their responses stay connected, hold no fetch memory, and block
 //! neither producers nor other consumers.
 
 use std::time::{Duration, Instant};
@@ -23,8 +23,7 @@ const BATCH_BYTES: usize = 512 << 10;
 const PARTITIONS: i32 = 60;
 /// Batches of one partition.
 const BATCHES: usize = 6;
-/// Far below the broker's timeouts for a produce (10 s) and for a slow reader that blocks no one
-/// (30 s), but far above append latency under test load.
+/// Far below the broker's timeout for a produce (10 s), but far above append latency under test load.
 const A_MOMENT: Duration = Duration::from_secs(5);
 
 fn value(number: usize) -> String {
@@ -114,8 +113,9 @@ fn subscribers_that_do_not_read_hold_up_no_producer() {
         assert_eq!(offset.get(), round as i64);
         assert!(*text == value(round), "offset {offset}");
     }
-    drop((reader, silent));
     until(|| fetch_memory(&broker).0 == 0.0);
+    assert!(broker.metrics().total("corelog_connections") > f64::from(PARTITIONS));
+    drop((reader, silent));
     assert!(broker.stop().success());
 }
 
@@ -143,8 +143,9 @@ fn fetchers_that_do_not_read_hold_up_neither_producers_nor_other_fetchers() {
         assert!(held <= limit, "{held} bytes are lent, the bound is {limit}");
     }
     assert_eq!(client.read_all(topic_id, 1).len(), BATCHES);
-    drop(silent);
     until(|| fetch_memory(&broker).0 == 0.0);
+    assert!(broker.metrics().total("corelog_connections") > f64::from(PARTITIONS));
+    drop(silent);
     assert!(broker.stop().success());
 }
 

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_protocol::{ErrorCode, tls};
+use corelog_protocol::{ErrorCode, Offset, tls};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd,
 };
@@ -16,6 +16,7 @@ use tempfile::TempDir;
 
 use crate::harness::{
     BrokerProcess, Connect, Connection, NewTopicBuilder, RawClient, batch_of, frame, hello, until,
+    values_in,
 };
 use crate::kafka::migration::{create_and_produce, until_migrated};
 
@@ -280,6 +281,31 @@ fn a_listener_has_its_own_certificate_and_authorities_and_renews_them() {
     until(|| is_served(&renewed, &own) && expiry() > before);
     let client = shared.client(&TLS13, Some(&shared.issue(3000)));
     Connection::open_with_tls(broker.native(), None, Some(client));
+}
+
+#[test]
+fn a_response_that_waited_for_its_reader_arrives_whole_on_every_shard() {
+    let authority = Authority::new("ca");
+    let settings = "security.protocols = 'SSL'\nsocket.send.buffer.bytes = 65536";
+    let (_dir, broker) = authority.start_broker(2, settings);
+    let mut readers = [0, 1].map(|shard| {
+        let tls = authority.client(&TLS13, None);
+        Connection::open_with_tls(broker.native(), Some(shard), Some(tls))
+    });
+    let topic_id = readers[0].create_topic(NewTopicBuilder::new("large", 1));
+    let value = "0123456".repeat(140_000);
+    readers[0].produce(topic_id, 0, &batch_of([value.as_str()]));
+    for reader in &mut readers {
+        reader.send_fetch(topic_id, 0, Offset::ZERO, Duration::ZERO);
+    }
+    let total = |name| broker.metrics().total(name) as usize;
+    until(|| total("corelog_fetch_bytes_total") > 2 * value.len());
+    until(|| total("corelog_memory_lent_bytes") == 0);
+    for reader in &mut readers {
+        let values = values_in(&reader.receive().unwrap().payload);
+        assert!(values == [(Offset::ZERO, value.clone())]);
+    }
+    assert!(total("corelog_fetch_reread_bytes_total") > 0);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::time::Duration;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::{KafkaApi, ReadError, WriteError};
 use corelog_protocol::native::{FrameError, FrameKind};
+use corelog_shard::RereadError;
 use corelog_types::ApiError;
 
 use super::authentication::AuthenticationError;
@@ -43,8 +44,8 @@ pub enum CloseReason {
     FrameTimedOut(Duration),
     #[error("the peer read no bytes for {0:?}")]
     SendTimedOut(Duration),
-    #[error("the peer left records unread for {0:?} while other readers waited for memory")]
-    HeldMemory(Duration),
+    #[error("the records of a response that waited for its reader cannot be read again: {0}")]
+    RecordsGone(Box<RereadError>),
     #[error("the connection was idle for {0:?}")]
     Idle(Duration),
     #[error("the broker has reached its limit of {limit} connections (max.connections)")]
@@ -134,7 +135,7 @@ pub(super) enum CloseMode {
     DrainWrites,
     /// Send the responses that are ready and drop the rest.
     Flush,
-    /// Drop everything: the peer is not reading.
+    /// Drop everything: the peer is not reading, or a frame cannot be completed.
     Abandon,
 }
 
@@ -149,7 +150,7 @@ impl CloseReason {
             Self::SocketFailed(_)
             | Self::Negotiation(_)
             | Self::SendTimedOut(_)
-            | Self::HeldMemory(_) => CloseMode::Abandon,
+            | Self::RecordsGone(_) => CloseMode::Abandon,
             Self::Truncated { .. }
             | Self::TlsClient
             | Self::BadFrame(_)
@@ -189,7 +190,7 @@ impl CloseReason {
             | Self::Negotiation(_)
             | Self::Truncated { .. }
             | Self::SendTimedOut(_)
-            | Self::HeldMemory(_)
+            | Self::RecordsGone(_)
             | Self::Idle(_)
             | Self::Stopping
             | Self::SessionExpired
@@ -286,11 +287,7 @@ impl CloseReason {
     pub(super) fn is_timeout(&self) -> bool {
         matches!(
             self,
-            Self::HelloTimedOut(_)
-                | Self::FrameTimedOut(_)
-                | Self::SendTimedOut(_)
-                | Self::HeldMemory(_)
-                | Self::Idle(_)
+            Self::HelloTimedOut(_) | Self::FrameTimedOut(_) | Self::SendTimedOut(_) | Self::Idle(_)
         )
     }
 }

@@ -31,8 +31,6 @@ pub(super) struct FlowControl {
     reads_in_flight: Cell<usize>,
     /// Partitions whose queues must drain before another request is read.
     backpressure: RefCell<Vec<Backpressure>>,
-    /// The number of unsent responses and pushes that hold records.
-    held: Cell<usize>,
     watch: TimeoutTracker,
     close: OnceCell<CloseReason>,
     pub(super) half_close: HalfClose,
@@ -61,7 +59,6 @@ impl FlowControl {
             bytes_in_flight: Cell::new(0),
             reads_in_flight: Cell::new(0),
             backpressure: RefCell::default(),
-            held: Cell::new(0),
             close: OnceCell::new(),
             half_close: HalfClose::default(),
             capacity_freed: WakeSlot::default(),
@@ -239,39 +236,18 @@ impl FlowControl {
     /// Notes that a socket write starts or has finished.
     pub(super) fn record_sending(&self, sending: bool) {
         self.watch.set_sending(sending.then(|| self.clock.get()));
-        self.record_progress();
-    }
-
-    /// Counts a reply or push that holds records, from here until [`FlowControl::record_released`].
-    pub(super) fn record_held(&self) {
-        let before = self.held.replace(self.held.get() + 1);
-        if before == 0 {
-            self.record_progress();
-        }
-    }
-
-    pub(super) fn record_released(&self) {
-        self.held.set(self.held.get() - 1);
-        self.record_progress();
-    }
-
-    /// Restarts the timeout for holding fetch memory, if the connection holds any.
-    pub(super) fn record_progress(&self) {
-        let holds = self.held.get() > 0;
-        self.watch.set_holding(holds.then(|| self.clock.get()));
     }
 
     /// Returns the expired timeout, if any. `is_used`: the connection has activity other than
-    /// requests. `memory_pressure`: other fetches are waiting for memory.
+    /// requests.
     pub(super) fn expired_timeout(
         &self,
         is_used: bool,
-        memory_pressure: bool,
         timeouts: &Timeouts,
     ) -> Option<CloseReason> {
         let is_used = is_used || self.requests_in_flight.get() > 0;
         self.watch
-            .expired_timeout(self.clock.get(), is_used, memory_pressure, timeouts)
+            .expired_timeout(self.clock.get(), is_used, timeouts)
     }
 }
 

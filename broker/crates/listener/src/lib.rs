@@ -9,6 +9,7 @@ mod access;
 mod admin;
 mod audit;
 mod authentication;
+mod blocked_write;
 mod close;
 mod connection_quotas;
 pub mod duplicates;
@@ -28,6 +29,7 @@ mod receive_budget;
 mod receiver;
 #[cfg(test)]
 mod request_costs;
+mod response_part;
 mod send_buffer;
 mod sender;
 mod server;

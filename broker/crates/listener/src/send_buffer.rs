@@ -1,5 +1,5 @@
 //! Encoded responses on their way to a socket. Records and long responses are spliced in without a
-//! copy, and each is released once the socket has taken it.
+//! copy, and each is dropped once the socket has taken it.
 
 use std::io::{self, IoSlice};
 use std::task::{Context, Poll, ready};
@@ -11,6 +11,7 @@ use corelog_runtime::WriteHalf;
 use smallvec::SmallVec;
 
 use super::flow::InFlight;
+use super::response_part::{Part, Released};
 use super::spares::{Reusable, clear};
 
 /// The most bytes per write. The peer must read this much within the send timeout.
@@ -36,15 +37,8 @@ pub(super) struct Unsent {
     /// `None` for a native push or final frame.
     #[expect(dead_code, reason = "held for what its drop does")]
     pub(super) in_flight: Option<InFlight>,
-    /// Whether it pins fetch memory.
-    pub(super) holds_records: bool,
     /// Its bytes of a native connection's limit for pushes.
     pub(super) push_bytes: usize,
-}
-
-enum Part {
-    Records(FetchedData),
-    Encoded(Bytes),
 }
 
 #[derive(Clone, Copy, Default)]
@@ -71,14 +65,15 @@ impl SendBuffer {
             return self.bytes.extend_from_slice(&bytes);
         }
         self.gaps.push(self.bytes.len());
-        self.push_part(Part::Encoded(bytes));
+        self.part_bytes += bytes.len();
+        self.parts.push(Part::Encoded(bytes));
     }
 
-    pub(super) fn push_records(&mut self, records: FetchedData) {
-        if !records.is_empty() {
-            self.gaps.push(self.bytes.len());
-            self.push_part(Part::Records(records));
-        }
+    /// Takes the records that follow a native frame's table.
+    pub(super) fn push_records(&mut self, records: &mut Vec<Part>) {
+        self.gaps
+            .resize(self.gaps.len() + records.len(), self.bytes.len());
+        self.take_parts(records);
     }
 
     /// Appends a Kafka frame, with `records` for its gaps.
@@ -86,22 +81,49 @@ impl SendBuffer {
     pub(super) fn push_kafka_frame(
         &mut self,
         write: impl FnOnce(&mut Writer) -> Result<(), WriteError>,
-        records: impl IntoIterator<Item = FetchedData>,
+        records: Option<&mut Vec<Part>>,
     ) -> Result<(), WriteError> {
         Writer::append_frame(&mut self.bytes, &mut self.gaps, write)?;
-        for records in records {
-            self.push_part(Part::Records(records));
+        if let Some(records) = records {
+            self.take_parts(records);
         }
         assert_eq!(self.gaps.len(), self.parts.len(), "each gap is filled");
         Ok(())
     }
 
-    fn push_part(&mut self, part: Part) {
-        self.part_bytes += part.len();
-        self.parts.push(part);
+    fn take_parts(&mut self, parts: &mut Vec<Part>) {
+        self.part_bytes += parts.iter().map(Part::len).sum::<usize>();
+        match self.parts.is_empty() && !parts.is_empty() {
+            true => std::mem::swap(&mut self.parts, parts),
+            false => self.parts.append(parts),
+        }
     }
 
-    /// Makes one write, and returns its length. Something must be unsent.
+    /// Frees all unsent records, and keeps their locations.
+    pub(super) fn release_records(&mut self) {
+        if let [next, later @ ..] = &mut self.parts[self.sent.part..] {
+            next.release_at(self.sent.offset);
+            later.iter_mut().for_each(Part::release);
+        }
+    }
+
+    /// The released records that the next byte belongs to, unless that byte is in memory.
+    pub(super) fn missing_records(&mut self) -> Option<&mut Released> {
+        let Cursor {
+            position,
+            part,
+            offset,
+        } = self.sent;
+        match self.parts.get_mut(part)? {
+            Part::Released(it) if self.gaps[part] == position && it.window_end() == offset => {
+                Some(it)
+            }
+            _ => None,
+        }
+    }
+
+    /// Makes one write, and returns its length. Something must be unsent. At
+    /// [missing records](SendBuffer::missing_records) it is pending, and nothing wakes it.
     #[inline]
     pub(super) fn poll_write(
         &mut self,
@@ -114,7 +136,10 @@ impl SendBuffer {
                 let slice = IoSlice::new(&rest[..rest.len().min(BATCH_BYTES)]);
                 ready!(socket.poll_write(context, &[slice]))?
             }
-            false => ready!(socket.poll_write(context, &self.next_slices()))?,
+            false => match &*self.next_slices() {
+                [] => return Poll::Pending,
+                slices => ready!(socket.poll_write(context, slices))?,
+            },
         };
         self.advance(count);
         Poll::Ready(Ok(count))
@@ -138,11 +163,7 @@ impl SendBuffer {
         let mut is_full = false;
         for (&gap, part) in parts {
             is_full = add(&self.bytes[position..gap])
-                || part.any_slice(|slice| {
-                    let sent = skipped.min(slice.len());
-                    skipped -= sent;
-                    add(&slice[sent..])
-                });
+                || part.visit_from(std::mem::take(&mut skipped), &mut add);
             position = gap;
             if is_full {
                 break;
@@ -169,7 +190,8 @@ impl SendBuffer {
             }
             count -= left;
             (sent.part, sent.offset) = (sent.part + 1, 0);
-            if let Part::Records(FetchedData::Local(read)) = std::mem::replace(part, Part::EMPTY) {
+            if let Part::Records(_, FetchedData::Local(read)) = std::mem::replace(part, Part::Sent)
+            {
                 read.recycle();
             }
         }
@@ -184,26 +206,6 @@ impl Reusable for SendBuffer {
         (self.part_bytes, self.sent) = Default::default();
         let lists = clear(&mut self.responses) + clear(&mut self.gaps) + clear(&mut self.parts);
         Some(self.bytes.capacity() + lists)
-    }
-}
-
-impl Part {
-    const EMPTY: Self = Self::Records(FetchedData::Empty);
-
-    fn len(&self) -> usize {
-        match self {
-            Self::Records(records) => records.len(),
-            Self::Encoded(bytes) => bytes.len(),
-        }
-    }
-
-    /// Visits its slices in order, until `visit` returns `true`.
-    fn any_slice<'a>(&'a self, mut visit: impl FnMut(&'a [u8]) -> bool) -> bool {
-        match self {
-            Self::Records(FetchedData::Local(read)) => read.slices.iter().any(|it| visit(it)),
-            Self::Records(records) => records.slices().any(visit),
-            Self::Encoded(bytes) => visit(bytes),
-        }
     }
 }
 

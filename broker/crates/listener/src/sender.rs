@@ -2,7 +2,7 @@
 //!
 //! [`send`] encodes all that is ready and writes it at once. It runs at the end of a turn in which a
 //! produce has completed, or in the connection's task when a request's future has. Only a full socket
-//! makes that task wait. It polls no request meanwhile, so a peer that does not read stops them.
+//! makes that task wait. That is a [`BlockedWrite`].
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -12,16 +12,13 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
-use corelog_runtime::{WriteHalf, prefetch, timeout};
+use corelog_runtime::{WriteHalf, prefetch};
 use futures_util::future::MaybeDone;
 
+use super::blocked_write::BlockedWrite;
 use super::close::{CloseMode, CloseReason};
-use super::flow::FlowControl;
-use super::send_buffer::{BATCH_BYTES, SendBuffer};
+use super::send_buffer::SendBuffer;
 use super::server::{CLOSE_TIMEOUT, ProtocolConnection, Server};
-
-/// How often a blocked write checks whether the peer reads.
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A connection as the source of responses.
 pub(super) trait Responder: ProtocolConnection {
@@ -48,6 +45,9 @@ pub(super) trait Requests {
 
     /// The requests whose responses are not ready, also those without a future.
     fn unanswered(&self) -> usize;
+
+    /// Frees the records of the responses that wait behind a blocked write.
+    fn release_records(&self) {}
 }
 
 #[derive(Default)]
@@ -57,6 +57,8 @@ pub(super) struct Sender {
     /// A write for the connection's task to continue.
     blocked: Cell<Option<(WriteHalf, Box<SendBuffer>)>>,
     pub(super) is_scheduled: Cell<bool>,
+    /// The connection's task is continuing a write.
+    pub(super) is_blocked: Cell<bool>,
 }
 
 impl Sender {
@@ -125,7 +127,10 @@ fn send(connection: &Rc<impl Responder>) -> Sent {
             sender.blocked.set(Some((socket, buffer)));
             return Sent::Blocked;
         };
-        end_write(&**connection, buffer, result);
+        end_write(&**connection, buffer);
+        if let Err(error) = result {
+            connection.close(CloseReason::SocketFailed(error));
+        }
     }
     if half_close.is_due() && !connection.flow().is_closing() && !connection.owes_response() {
         half_close.record_sent();
@@ -148,19 +153,11 @@ fn write_now(buffer: &mut SendBuffer, socket: &mut WriteHalf) -> Poll<io::Result
     socket.poll_flush(context)
 }
 
-fn end_write(connection: &impl Responder, buffer: Box<SendBuffer>, result: io::Result<()>) {
-    let flow = connection.flow();
+fn end_write(connection: &impl Responder, buffer: Box<SendBuffer>) {
     for response in &buffer.responses {
         connection.record_pushed(response.push_bytes);
-        match response.holds_records {
-            true => flow.record_released(),
-            false => flow.record_progress(),
-        }
     }
     connection.server().send_buffers.put(buffer);
-    if let Err(error) = result {
-        connection.close(CloseReason::SocketFailed(error));
-    }
 }
 
 /// Runs `receiving` to its end, and `responding` beside it. That comes second, so it finds the requests
@@ -213,11 +210,19 @@ pub(super) async fn respond(connection: &Rc<impl Responder>, requests: &impl Req
         let Some((mut socket, mut buffer)) = blocked.await else {
             return;
         };
-        // Boxed, so that this path does not enlarge every connection's task.
-        let result = Box::pin(write_blocked(flow, &mut buffer, &mut socket)).await;
+        sender.is_blocked.set(true);
+        let router = &connection.server().router;
+        let write = BlockedWrite::new(router, flow, &mut buffer, &mut socket).finish(requests);
+        let result = write.await;
+        sender.is_blocked.set(false);
         flow.record_sending(false);
+        end_write(&**connection, buffer);
+        if let Err(reason) = result {
+            // Nothing may follow a partial frame, even if the connection was already draining.
+            let _ = socket.shutdown();
+            return connection.close(reason);
+        }
         sender.socket.set(Some(socket));
-        end_write(&**connection, buffer, result);
         has_written = true;
     }
 }
@@ -238,45 +243,5 @@ pub(super) fn shut_down(connection: &impl Responder) {
     if let Some(socket) = connection.sender().detach() {
         // An error only means that the peer has already disconnected.
         let _ = socket.shutdown_write();
-    }
-}
-
-/// Continues a write on a full socket. The send timeout restarts after each [`BATCH_BYTES`].
-async fn write_blocked(
-    flow: &FlowControl,
-    buffer: &mut SendBuffer,
-    socket: &mut WriteHalf,
-) -> io::Result<()> {
-    let (mut queued, mut in_batch) = (None, 0);
-    flow.record_sending(true);
-    while !buffer.is_sent() {
-        let write = poll_fn(|context| buffer.poll_write(context, socket));
-        match timeout(PROGRESS_INTERVAL, write).await {
-            Ok(sent) => {
-                in_batch += sent?;
-                if in_batch >= BATCH_BYTES {
-                    in_batch -= BATCH_BYTES;
-                    flow.record_sending(true);
-                }
-                flow.record_progress();
-                queued = None;
-            }
-            Err(_) => check_progress(flow, socket, &mut queued),
-        }
-    }
-    loop {
-        match timeout(PROGRESS_INTERVAL, socket.flush()).await {
-            Ok(flushed) => return flushed,
-            Err(_) => check_progress(flow, socket, &mut queued),
-        }
-    }
-}
-
-/// Linux reports a socket as writable only once a third of its buffer is free, which takes a slow
-/// reader seconds. The length of the send queue shows that it reads meanwhile.
-fn check_progress(flow: &FlowControl, socket: &WriteHalf, queued: &mut Option<usize>) {
-    let before = std::mem::replace(queued, socket.unacknowledged_bytes());
-    if before.is_some() && before != *queued {
-        flow.record_progress();
     }
 }

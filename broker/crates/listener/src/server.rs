@@ -18,6 +18,7 @@ use corelog_config::BrokerConfig;
 use corelog_protocol::{ErrorCode, ShardId};
 use corelog_runtime::{
     AcceptedSocket, Connection as Socket, Event, Instant, Listener, Notify, ShutdownSignal,
+    SocketClass,
 };
 use corelog_shard::{
     ConnectionLimit, ConnectionPermit, ConnectionState, ListenerKind, MigratedConnection, Router,
@@ -85,9 +86,8 @@ pub(super) trait ProtocolConnection: Sized + 'static {
     /// Starts closing the connection, unless it already is.
     fn close(&self, reason: CloseReason);
 
-    /// Closes the connection if a timeout has expired. `memory_pressure`: other fetches are waiting
-    /// for memory.
-    fn close_if_timed_out(&self, memory_pressure: bool);
+    /// Closes the connection if a timeout has expired.
+    fn close_if_timed_out(&self);
 }
 
 /// State shared by a shard's connections.
@@ -318,6 +318,7 @@ impl<C: ProtocolConnection> Server<C> {
             if let Err(error) = socket.set_keepalive(server.options.keepalive) {
                 tracing::debug!(%error, "no keepalive");
             }
+            socket.size_buffers(SocketClass::Client);
             let mut new = NewConnection {
                 socket,
                 bytes_read,
@@ -386,6 +387,10 @@ impl<C: ProtocolConnection> Server<C> {
             self.log(|suppressed| {
                 tracing::warn!(%peer, reason, error = %close, suppressed, "connection rejected");
             });
+        } else if let CloseReason::RecordsGone(_) = close {
+            self.log(|suppressed| {
+                tracing::info!(%peer, suppressed, "{close}; the consumer will reconnect");
+            });
         } else {
             tracing::debug!(%peer, reason = %close, "connection ends");
         }
@@ -443,9 +448,8 @@ pub(super) async fn enforce_timeouts<C: ProtocolConnection>(server: Rc<Server<C>
         corelog_runtime::sleep(server.timeouts.interval).await;
         server.tick.set(server.tick.get() + 1);
         let connections: Vec<_> = server.connections.borrow().values().cloned().collect();
-        let memory_pressure = server.router.is_fetch_memory_contended();
         for connection in connections {
-            connection.close_if_timed_out(memory_pressure);
+            connection.close_if_timed_out();
         }
     }
 }

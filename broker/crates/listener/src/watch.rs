@@ -12,9 +12,6 @@ use super::options::ListenerOptions;
 /// This many bytes, or the rest of the frame, must arrive within each frame timeout.
 const PROGRESS_BYTES: usize = 64 * 1024;
 
-/// How long a peer may pin fetch memory without reading while other fetches wait for it.
-const HELD_UNDER_PRESSURE: Duration = Duration::from_secs(1);
-
 /// What the connection's receiver is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReceiverState {
@@ -36,8 +33,6 @@ pub(super) struct TimeoutTracker {
     /// The current frame's received bytes at `since`, in units of [`PROGRESS_BYTES`].
     steps: Cell<usize>,
     sending_since: Cell<Option<Tick>>,
-    /// The last send progress, while responses with records are queued.
-    holding_since: Cell<Option<Tick>>,
 }
 
 impl TimeoutTracker {
@@ -47,7 +42,6 @@ impl TimeoutTracker {
             since: Cell::new(now),
             steps: Cell::new(0),
             sending_since: Cell::new(None),
-            holding_since: Cell::new(None),
         }
     }
 
@@ -91,32 +85,17 @@ impl TimeoutTracker {
         self.sending_since.set(since);
     }
 
-    /// `Some` when records are first queued or sending progresses; `None` when none are queued.
-    pub(super) fn set_holding(&self, since: Option<Tick>) {
-        self.holding_since.set(since);
-    }
-
     /// Returns the expired timeout, if any. `is_used`: requests or subscriptions are active.
-    /// `memory_pressure`: other fetches are waiting for memory.
     pub(super) fn expired_timeout(
         &self,
         now: Tick,
         is_used: bool,
-        memory_pressure: bool,
         limits: &Timeouts,
     ) -> Option<CloseReason> {
         if let Some(since) = self.sending_since.get()
             && limits.send.has_passed(since, now)
         {
             return Some(CloseReason::SendTimedOut(limits.send.duration));
-        }
-        // A request queued behind a stalled send may hold fetch memory too.
-        let since = self.holding_since.get().or(self.sending_since.get());
-        if memory_pressure
-            && let Some(since) = since
-            && limits.held.has_passed(since, now)
-        {
-            return Some(CloseReason::HeldMemory(limits.held.duration));
         }
         let since = self.since.get();
         match self.phase.get() {
@@ -163,7 +142,6 @@ pub(super) struct Timeouts {
     hello: Timeout,
     frame: Timeout,
     send: Timeout,
-    held: Timeout,
     idle: Timeout,
 }
 
@@ -186,7 +164,6 @@ impl Timeouts {
             hello: timeout(options.hello_timeout),
             frame: timeout(options.frame_timeout),
             send: timeout(options.send_timeout),
-            held: timeout(options.send_timeout.min(HELD_UNDER_PRESSURE)),
             idle: timeout(options.idle_timeout),
         }
     }
@@ -214,11 +191,7 @@ mod tests {
 
     /// The sweep, counted from the start of the wait, at which `watch` is found overdue.
     fn first_overdue(watch: &TimeoutTracker, is_used: bool) -> Option<Tick> {
-        (0..100).find(|&now| {
-            watch
-                .expired_timeout(now, is_used, false, &timeouts())
-                .is_some()
-        })
+        (0..100).find(|&now| watch.expired_timeout(now, is_used, &timeouts()).is_some())
     }
 
     #[test]
@@ -239,7 +212,7 @@ mod tests {
         watch.enter(ReceiverState::BetweenFrames, 0);
         assert_eq!(first_overdue(&watch, false), Some(17));
         assert!(matches!(
-            watch.expired_timeout(17, false, false, &timeouts),
+            watch.expired_timeout(17, false, &timeouts),
             Some(CloseReason::Idle(_))
         ));
     }
@@ -284,28 +257,6 @@ mod tests {
             Some(40 + 9),
             "a frame under way is none"
         );
-    }
-
-    #[test]
-    fn a_peer_that_holds_records_is_overdue_only_while_others_wait_for_memory() {
-        let watch = watch_after_handshake();
-        watch.enter(ReceiverState::Muted, 0);
-        watch.set_holding(Some(1));
-        let expired_timeout =
-            |now, memory_pressure| watch.expired_timeout(now, true, memory_pressure, &timeouts());
-        assert!(expired_timeout(1 + 4, true).is_none());
-        assert!(matches!(
-            expired_timeout(1 + 5, true),
-            Some(CloseReason::HeldMemory(_))
-        ));
-        assert!(expired_timeout(1 + 5, false).is_none());
-        watch.set_holding(Some(3));
-        assert!(
-            expired_timeout(1 + 5, true).is_none(),
-            "some of the records were sent"
-        );
-        watch.set_holding(None);
-        assert!(expired_timeout(99, true).is_none());
     }
 
     #[test]

@@ -11,7 +11,9 @@ use corelog_log_core::compaction::Compaction;
 use corelog_log_core::options::RING_GROWTH;
 use corelog_log_core::partition::{OpenLogs, PartitionLog, directory, write_out_large_tails};
 use corelog_log_core::paths::{DATA_FOLDER, JOURNAL_FOLDER};
-use corelog_log_core::resources::{FetchMemory, LogStats, Resources, TaskTracker, failure_marker};
+use corelog_log_core::resources::{
+    Evict, FetchMemory, LogStats, Need, RangeEntry, Resources, TaskTracker, failure_marker,
+};
 use corelog_log_core::segments::Segments;
 use corelog_log_journal::{CacheRing, GroupCommitter, JournalFiles, ProgressFile};
 use corelog_log_reading::SegmentReaders;
@@ -419,10 +421,9 @@ impl ShardLog {
             memory,
             ..
         } = &**self.resources();
-        // A permit for the whole limit may represent a larger read.
-        let held = match fetch_memory.lent() {
-            used if used == fetch_memory.limit() => memory.reads.budget(),
-            used => used,
+        let held = match fetch_memory.is_exhausted() {
+            true => memory.reads.budget(),
+            false => fetch_memory.lent(),
         };
         fetch_memory.is_awaited() || memory.blocks_a_waiter(held + memory.compaction.in_share())
     }
@@ -464,6 +465,16 @@ impl ShardLog {
         self.resources().memory.try_charge_read(bytes)
     }
 
+    /// Counts a download of `bytes` as a range of the cache, if that evicts nothing that a reader is
+    /// about to take.
+    #[doc(hidden)]
+    pub fn cache_download(&self, bytes: usize, evict: Evict) -> Option<(Charge, RangeEntry)> {
+        let memory = &self.resources().memory;
+        let charge = memory.try_charge_range(bytes, Need::NextReader, true)?;
+        let entry = memory.cache.add_range(charge.bytes(), evict);
+        Some((charge, entry))
+    }
+
     /// Lets the cache take up to `max_bytes` beyond the pool's budget. `spare` measures how much
     /// more this shard may take now or, if negative, must give back. May be called once.
     #[doc(hidden)]
@@ -482,8 +493,8 @@ impl ShardLog {
         });
     }
 
-    /// Bytes of records that stay in memory although their segments hold them, and of their
-    /// bookkeeping.
+    /// Bytes of records that stay in memory although their segments or the object store hold them,
+    /// and of their bookkeeping.
     #[doc(hidden)]
     pub fn cache_bytes(&self) -> usize {
         self.resources().memory.cache.bytes()

@@ -83,7 +83,7 @@ mod transactions;
 
 pub use backpressure::Backpressure;
 pub use connection_limit::{ConnectionLimit, ConnectionPermit};
-pub use fetch::{FetchParams, FetchSession, Reservation};
+pub use fetch::{FetchParams, FetchSession, RereadError, Reservation};
 pub use follower_fetch::Reader;
 pub use groups::OffsetsTopicOptions;
 pub use health::ShardHealth;

@@ -22,7 +22,7 @@ use corelog_types::{
 };
 
 use super::connection_limit::ConnectionPermit;
-use super::fetch::ForwardedRead;
+use super::fetch::{ForwardedRead, ForwardedReread};
 use super::partition_requests::{
     DeleteRecords, Describe, DescribeProducers, ListOffsets, OffsetLookup,
 };
@@ -38,6 +38,7 @@ pub enum ShardMessage {
         txn_producer: Option<TransactionalProducer>,
     },
     Fetch(Box<ForwardedRead>),
+    Reread(Box<ForwardedReread>),
     ListOffsets(ListOffsets, ForwardedPart<OffsetLookup, ListedOffset>),
     DeleteRecords(DeleteRecords, ForwardedPart<DeleteRecordsCommand, ()>),
     Describe(Describe, ForwardedPart<TopicPartition, PartitionSize>),

@@ -38,6 +38,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 txn_producer,
             } => appended_bytes += serve_produce(&shard, part, protocol, txn_producer.as_ref()),
             ShardMessage::Fetch(read) => super::fetch::serve_forwarded(&shard, *read),
+            ShardMessage::Reread(read) => read.serve(Rc::clone(&shard)),
             ShardMessage::ListOffsets(request, part) => serve_part(&shard, request, part),
             ShardMessage::DeleteRecords(request, part) => serve_part(&shard, request, part),
             ShardMessage::Describe(request, part) => serve_part(&shard, request, part),

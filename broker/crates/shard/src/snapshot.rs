@@ -1,7 +1,7 @@
 //! A snapshot of one shard's metrics, for `/metrics` and `/health`.
 
 use corelog_protocol::ShardId;
-use corelog_runtime::{IoEngine, thread_cpu_time};
+use corelog_runtime::{IoEngine, SocketBuffers, thread_cpu_time};
 use corelog_telemetry::metrics::ShardSnapshot;
 
 use super::state::ShardState;
@@ -51,6 +51,16 @@ impl ShardState {
                 "berths_copied",
                 "Large appends that were received for another place in their log, and copied.",
                 log.berths_copied,
+            ),
+            (
+                "fetch_reread_bytes",
+                "Bytes of records that responses released while they waited, and read again.",
+                self.fetch_sessions.reread_bytes.get(),
+            ),
+            (
+                "fetch_reread_failures",
+                "Connections closed because the records of a response could not be read again.",
+                self.fetch_sessions.reread_failures.get(),
             ),
             ("checkpoints", "Checkpoints written.", log.checkpoints),
             (
@@ -160,8 +170,8 @@ impl ShardState {
             ),
             (
                 "memory_read_bytes",
-                "A part of memory_bytes: what was read from segments and is being sent, and what \
-                 was decompressed or copied for a read.",
+                "A part of memory_bytes: what was read from segments or the store and is cached \
+                 or being sent, and what was decompressed or copied for a read.",
                 log.read_memory_bytes,
             ),
             (
@@ -188,6 +198,11 @@ impl ShardState {
                 "memory_cache_bytes",
                 "Records that stay in memory for readers, and are evicted when memory is needed.",
                 self.storage.log().cache_bytes() as u64,
+            ),
+            (
+                "memory_socket_bytes",
+                "What the shard's sockets hold in the kernel. Measured only under a container's limit.",
+                SocketBuffers::held_bytes() as u64,
             ),
             (
                 "shard_uses_epoll",

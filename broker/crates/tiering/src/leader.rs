@@ -26,7 +26,7 @@ use crate::reading::Demand;
 /// A leader and its task, which ends when this is dropped.
 pub(crate) struct Leadership {
     pub(crate) leader: Rc<Leader>,
-    _task: Task<()>,
+    _task: Option<Task<()>>,
 }
 
 pub(crate) struct Leader {
@@ -84,7 +84,15 @@ impl Leadership {
         };
         Self {
             leader,
-            _task: spawn(work),
+            _task: Some(spawn(work)),
+        }
+    }
+
+    /// Without a task, it changes nothing in the store.
+    pub(crate) fn read_only(leader: Leader) -> Self {
+        Self {
+            leader: Rc::new(leader),
+            _task: None,
         }
     }
 }

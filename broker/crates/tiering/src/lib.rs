@@ -28,6 +28,7 @@ mod deleted_backups;
 mod deleting;
 mod downloads;
 mod failure;
+mod former_leaders;
 mod gaps;
 mod history;
 mod keeper;

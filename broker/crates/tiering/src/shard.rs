@@ -41,6 +41,8 @@ pub struct ShardTiering {
     pub(crate) leaders: RefCell<BTreeMap<TopicPartition, Weak<Leadership>>>,
     /// The partitions own them too.
     pub(crate) seen: RefCell<BTreeMap<TopicPartition, Weak<SeenObjects>>>,
+    /// The replicas that read the store without leading.
+    pub(crate) former_leaders: RefCell<BTreeMap<TopicPartition, Weak<Leadership>>>,
     /// When a replica last looked for its objects, if the store was failing then.
     pub(crate) store_failed_at: Cell<Option<Instant>>,
     /// The memory of the leaders' lists, and its limit.
@@ -88,7 +90,7 @@ impl ShardTiering {
     ) -> Rc<Self> {
         let read_bytes = store.config.remote_log_memory_bytes.as_usize() / 2;
         Rc::new(Self {
-            cache: Cache::new(read_bytes / usize::from(shards)),
+            cache: Cache::new(log.clone(), read_bytes / usize::from(shards)),
             list_bytes: Cell::default(),
             list_bytes_max: store.limits.list_bytes / usize::from(shards),
             seen: RefCell::default(),
@@ -100,6 +102,7 @@ impl ShardTiering {
             image: RefCell::new(image),
             settings: RefCell::default(),
             leaders: RefCell::default(),
+            former_leaders: RefCell::default(),
             proposals: RefCell::default(),
             has_proposals: Notify::new(),
             has_logs: Notify::new(),

@@ -142,7 +142,7 @@ impl ProtocolConnection for Connection {
         }
     }
 
-    fn close_if_timed_out(&self, memory_pressure: bool) {
+    fn close_if_timed_out(&self) {
         if let Err(close) = self.authenticator.check_user_exists() {
             self.close(close);
         }
@@ -161,7 +161,7 @@ impl ProtocolConnection for Connection {
             self.close(CloseReason::StalledOffsets);
         }
         let timeouts = &self.server.timeouts;
-        if let Some(close) = self.flow.expired_timeout(false, memory_pressure, timeouts) {
+        if let Some(close) = self.flow.expired_timeout(false, timeouts) {
             self.close(close);
         }
     }

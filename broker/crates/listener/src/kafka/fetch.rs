@@ -16,6 +16,7 @@ use corelog_replica::partition::{FetchOutcome, FetchedData};
 use corelog_security::Operation;
 use corelog_security::canary::{Canary, is_planted};
 use corelog_shard::{FetchParams, Reader};
+use corelog_types::TopicPartition;
 
 use super::context::{RequestContext, Response};
 use super::fetch_partitions::{CachedPartition, PartitionResult, SentOffsets};
@@ -201,6 +202,10 @@ impl ReplyBuilder<'_> {
         let nearer = read.as_ref().ok().and_then(|(position, outcome)| {
             preferred_read_node(context, reader, position, outcome)
         });
+        let id = read.as_ref().ok().map(|(position, _)| TopicPartition {
+            topic_id: position.topic_id,
+            partition: position.partition,
+        });
         let outcome = read.map(|(_, outcome)| outcome);
         let (mut data, fetched) =
             partition_data(context, cached.from.partition, isolation, outcome);
@@ -209,7 +214,10 @@ impl ReplyBuilder<'_> {
             cached.sent_offsets.set(sent_offsets(&data));
             let spares = &context.server().shared.fetch_replies;
             let reply = self.reply.get_or_insert_with(|| spares.take());
-            reply.push(&cached.topic.name, cached.topic.id, data, fetched);
+            reply.push(&cached.topic.name, cached.topic.id, data);
+            if let Some(id) = id {
+                reply.push_records(id, fetched);
+            }
         }
     }
 

@@ -7,12 +7,14 @@ use corelog_protocol::kafka::messages::fetch::{
 };
 use corelog_protocol::kafka::{Field, KafkaApi, Records, WriteError, Writer};
 use corelog_replica::partition::FetchedData;
+use corelog_types::TopicPartition;
 
 use super::connection::Connection;
 use super::context::ReplyTo;
 use super::new_leaders::{self, Leaders};
 use super::topic_list::TopicList;
 use crate::close::CloseReason;
+use crate::response_part::Part;
 use crate::send_buffer::SendBuffer;
 use crate::spares::{Reusable, clear};
 
@@ -23,24 +25,23 @@ pub struct FetchReply {
     pub(super) throttle_time_ms: i32,
     topics: TopicList<Partition>,
     /// Those of the partitions that have any.
-    records: Vec<FetchedData>,
+    records: Vec<Part>,
     /// A partition has an error that a leader hint may cure.
     is_behind: bool,
 }
 
 impl FetchReply {
     #[inline]
-    pub(super) fn push(
-        &mut self,
-        name: &str,
-        id: TopicId,
-        data: PartitionData<'static>,
-        records: FetchedData,
-    ) {
+    pub(super) fn push(&mut self, name: &str, id: TopicId, data: PartitionData<'static>) {
         self.is_behind |= new_leaders::is_behind(data.error_code);
         self.topics.push_to(name, id, Partition::from(data));
+    }
+
+    /// Adds the records of the last partition.
+    #[inline]
+    pub(super) fn push_records(&mut self, id: TopicPartition, records: FetchedData) {
         if !records.is_empty() {
-            self.records.push(records);
+            self.records.push(Part::Records(id, records));
         }
     }
 
@@ -49,7 +50,7 @@ impl FetchReply {
     }
 
     pub(super) fn record_bytes(&self) -> usize {
-        self.records.iter().map(FetchedData::len).sum()
+        self.records.iter().map(Part::len).sum()
     }
 
     /// # Errors
@@ -99,7 +100,7 @@ impl FetchReply {
                 },
             )
         };
-        buffer.push_kafka_frame(write, self.records.drain(..))
+        buffer.push_kafka_frame(write, Some(&mut self.records))
     }
 
     /// Names the leaders where that helps the client, and returns their endpoints.

@@ -363,7 +363,7 @@ impl PendingProduce {
             .as_deref()
             .map(|image| self.hints(connection, image, &mut response));
         let hints = hints.unwrap_or_default();
-        buffer.push_kafka_frame(|writer| self.write_frame(writer, &response, &hints), [])
+        buffer.push_kafka_frame(|writer| self.write_frame(writer, &response, &hints), None)
     }
 
     /// Each partition's leader, where that helps the client. Their endpoints go to `response`.

@@ -189,13 +189,9 @@ impl Responder for Connection {
                 in_flight,
             }) = self.responses.pop_ready()
         {
-            let mut holds_records = false;
             let result = match response {
                 Response::Produce(produce) => produce.encode(self, buffer),
-                Response::Fetch(fetched) => {
-                    holds_records = fetched.has_records();
-                    fetched.encode(self, buffer)
-                }
+                Response::Fetch(fetched) => fetched.encode(self, buffer),
                 Response::Reply(reply) => {
                     buffer.push_encoded(reply);
                     Ok(())
@@ -206,12 +202,8 @@ impl Responder for Connection {
                     Err(*close)
                 }
             };
-            if holds_records {
-                self.flow.record_held();
-            }
             buffer.responses.push(Unsent {
                 in_flight: Some(in_flight),
-                holds_records,
                 push_bytes: 0,
             });
             if let Err(close) = result {

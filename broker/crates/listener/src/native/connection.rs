@@ -165,16 +165,13 @@ impl ProtocolConnection for Connection {
         self.close_with_error(reason, 0, 0);
     }
 
-    fn close_if_timed_out(&self, memory_pressure: bool) {
+    fn close_if_timed_out(&self) {
         if let Err(close) = self.authenticator.check_user_exists() {
             self.close(close);
         }
         let is_used = !self.subscriptions.is_empty();
         let timeouts = &self.server.timeouts;
-        if let Some(close) = self
-            .flow
-            .expired_timeout(is_used, memory_pressure, timeouts)
-        {
+        if let Some(close) = self.flow.expired_timeout(is_used, timeouts) {
             self.close(close);
         }
     }
@@ -380,12 +377,5 @@ impl Connection {
         }
         self.server.record_close(self.peer, &reason);
         self.flow.end(reason);
-    }
-
-    /// Counts a reply or push that holds records, from here until it is sent.
-    pub(super) fn record_held(&self, outgoing: &Outgoing) {
-        if outgoing.holds_records {
-            self.flow.record_held();
-        }
     }
 }

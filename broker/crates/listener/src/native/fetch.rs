@@ -20,6 +20,7 @@ use super::throttling;
 use crate::access::{Access, Traffic};
 use crate::fetch_limits::{self, is_oversized};
 use crate::flow::{InFlight, ReadInFlight};
+use crate::response_part::Part;
 use crate::spares::{Reusable, clear};
 
 /// A fetch that has its place in the connection's order.
@@ -34,10 +35,10 @@ pub(super) struct BegunFetch {
     read_guard: ReadInFlight,
 }
 
-/// The table of a response or a push, and the record batches that follow it, one piece per partition.
+/// The table of a response or a push, and the record batches that follow it.
 pub(super) struct FetchReply {
     pub(super) response: FetchResponse,
-    pub(super) payload: Vec<FetchedData>,
+    pub(super) payload: Vec<Part>,
 }
 
 pub(super) fn begin(
@@ -95,7 +96,7 @@ pub(super) async fn run(mut begun: BegunFetch) -> Completion {
     session.recycle(changed);
     let kept = (reservation == Reservation::Kept).then_some(session);
     connection.last_fetch.set(kept);
-    let bytes = || reply.payload.iter().map(FetchedData::len).sum();
+    let bytes = || reply.payload.iter().map(Part::len).sum();
     connection.access.charge(Traffic::Fetch, bytes);
     if let Some(delay) = poll_delay.filter(|_| bytes() == 0) {
         Box::pin(corelog_runtime::sleep(delay)).await;
@@ -199,17 +200,17 @@ fn reply(
 }
 
 impl FetchReply {
-    /// Adds a partition, and returns its batches.
     pub(super) fn add(
         &mut self,
         router: &Router,
         partition: TopicPartition,
         outcome: FetchOutcome,
-    ) -> &FetchedData {
+    ) {
         let (response, data) = partition_response(router, partition, outcome);
         self.response.partitions.push(response);
-        self.payload.push(data);
-        &self.payload[self.payload.len() - 1]
+        if !data.is_empty() {
+            self.payload.push(Part::Records(partition, data));
+        }
     }
 }
 

@@ -13,7 +13,6 @@ use corelog_protocol::native::messages::{
     TransactionOffsetCommitResponse, UnsubscribeResponse,
 };
 use corelog_protocol::native::{Encoder, FrameError, FrameKind};
-use corelog_replica::partition::FetchedData;
 use corelog_runtime::Notify;
 use corelog_types::ApiError;
 
@@ -21,12 +20,13 @@ use super::admin::AdminResponse;
 use super::fetch::FetchReply;
 use super::produce::PendingProduce;
 use crate::flow::InFlight;
+use crate::response_part::Part;
 
 /// Subscriptions pause when this many push bytes are queued, or fewer as set by [`PUSH_SHARE`].
 /// However much credit a slow consumer grants, it pins only this much memory and as much again per
 /// subscription.
 const MAX_WAITING_PUSH_BYTES: usize = 4 * 1024 * 1024;
-/// A connection may queue the shard's fetch memory divided by this, so that a few stalled consumers
+/// A connection may queue the shard's fetch memory divided by this, so that a few slow consumers
 /// cannot starve the rest.
 const PUSH_SHARE: usize = 16;
 
@@ -69,7 +69,7 @@ impl Reply {
         })
     }
 
-    pub(super) fn payload(&self) -> &[FetchedData] {
+    pub(super) fn payload(&self) -> &[Part] {
         match self {
             Self::Fetch(it) | Self::Push(it) => &it.payload,
             _ => &[],
@@ -133,8 +133,6 @@ pub(super) struct Outgoing {
     pub(super) reply: Reply,
     /// Released once the frame is sent. `None` for pushes and the final frame.
     pub(super) in_flight: Option<InFlight>,
-    /// Whether the frame pins fetch memory.
-    pub(super) holds_records: bool,
     /// Bytes counted against the push limit. Stored because an error may replace `reply` later.
     pub(super) push_bytes: usize,
 }
@@ -145,14 +143,18 @@ impl Outgoing {
         reply: Reply,
         in_flight: Option<InFlight>,
     ) -> Self {
-        let holds_records = reply.payload().iter().any(|data| !data.is_empty());
         Self {
             api,
             correlation_id,
             push_bytes: push_bytes(&reply),
             reply,
             in_flight,
-            holds_records,
+        }
+    }
+
+    pub(super) fn release_records(&mut self) {
+        if let Reply::Fetch(it) | Reply::Push(it) = &mut self.reply {
+            it.payload.iter_mut().for_each(Part::release);
         }
     }
 }
@@ -161,6 +163,9 @@ pub(super) struct Outbox {
     push_limit: usize,
     queue: RefCell<VecDeque<Outgoing>>,
     push_bytes: Cell<usize>,
+    /// Subscriptions pause from a release until all queued pushes are sent. Otherwise their next
+    /// records would be read twice too.
+    is_paused: Cell<bool>,
     pushes_sent: Notify,
 }
 
@@ -171,6 +176,7 @@ impl Outbox {
             push_limit: (fetch_memory_limit / PUSH_SHARE).clamp(1, MAX_WAITING_PUSH_BYTES),
             queue: RefCell::default(),
             push_bytes: Cell::new(0),
+            is_paused: Cell::new(false),
             pushes_sent: Notify::new(),
         }
     }
@@ -195,8 +201,15 @@ impl Outbox {
     pub(super) fn record_sent(&self, sent: usize) {
         if sent > 0 {
             self.push_bytes.set(self.push_bytes.get() - sent);
+            self.is_paused.update(|it| it && self.push_bytes.get() > 0);
             self.pushes_sent.notify_waiters();
         }
+    }
+
+    pub(super) fn release_records(&self) {
+        self.is_paused.set(self.push_bytes.get() > 0);
+        let mut queue = self.queue.borrow_mut();
+        queue.iter_mut().for_each(Outgoing::release_records);
     }
 
     /// Removes all unsent frames, on close.
@@ -210,7 +223,7 @@ impl Outbox {
 
     /// Waits until pushes may be added.
     pub(super) async fn wait_for_push_capacity(&self) {
-        while self.push_bytes.get() >= self.push_limit {
+        while self.push_bytes.get() >= self.push_limit || self.is_paused.get() {
             self.pushes_sent.notified().await;
         }
     }
@@ -218,7 +231,7 @@ impl Outbox {
 
 fn push_bytes(reply: &Reply) -> usize {
     match reply {
-        Reply::Push(push) => push.payload.iter().map(FetchedData::len).sum(),
+        Reply::Push(push) => push.payload.iter().map(Part::len).sum(),
         _ => 0,
     }
 }

@@ -153,6 +153,20 @@ impl<R> ReplyOrder<R> {
         }
     }
 
+    pub(super) fn has_held(&self) -> bool {
+        self.held > 0
+    }
+
+    /// The replies that wait for an earlier request.
+    pub(super) fn held_mut(&mut self) -> impl Iterator<Item = &mut R> {
+        self.slots
+            .iter_mut()
+            .filter_map(|slot| match &mut slot.state {
+                State::Held(reply) => Some(reply),
+                State::Pending | State::Released => None,
+            })
+    }
+
     /// Whether an earlier, unreleased request shares a partition with the one at `index`.
     fn is_blocked(&self, index: usize) -> bool {
         let partitions = &self.slots[index].partitions;

@@ -61,9 +61,7 @@ impl Completion {
     pub(super) fn enqueue_reply(self, connection: &Connection) {
         let outgoing = |reply| {
             let frame = (self.api, self.correlation_id);
-            let outgoing = Outgoing::new(frame, reply, Some(self.in_flight));
-            connection.record_held(&outgoing);
-            outgoing
+            Outgoing::new(frame, reply, Some(self.in_flight))
         };
         match self.response {
             Response::Reply(reply) => connection.outbox.push(outgoing(reply)),

@@ -11,7 +11,6 @@ use bytes::BytesMut;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::Encoder;
 use corelog_protocol::native::messages::ErrorResponse;
-use corelog_replica::partition::FetchedData;
 use corelog_runtime::{TurnHook, prefetch};
 use futures_util::StreamExt;
 use futures_util::future::LocalBoxFuture;
@@ -23,7 +22,9 @@ use super::outbox::{Outgoing, Reply};
 use super::produce;
 use super::request::{Completion, Started};
 use super::server::Server;
+use crate::blocked_write::ReleaseTimer;
 use crate::future_slot::FutureSlot;
+use crate::response_part::Part;
 use crate::send_buffer::{SendBuffer, Unsent};
 use crate::sender::{self, Requests, Responder, Sender};
 
@@ -34,6 +35,11 @@ pub(super) struct Running<'a, F> {
     /// Most connections have one fetch at a time. Further ones join `others`.
     fetch: FutureSlot<F>,
     others: RefCell<FuturesUnordered<LocalBoxFuture<'static, Completion>>>,
+    /// The requests that came during a blocked write. They run after it, so that a peer that does not
+    /// read causes no more responses.
+    deferred: RefCell<Vec<LocalBoxFuture<'static, Completion>>>,
+    /// Set while a response waits for an earlier fetch, which may be a long poll.
+    release_timer: Cell<Option<Box<ReleaseTimer>>>,
 }
 
 impl<'a, F: Future<Output = Completion> + 'static> Running<'a, F> {
@@ -43,41 +49,73 @@ impl<'a, F: Future<Output = Completion> + 'static> Running<'a, F> {
             run_fetch,
             fetch: FutureSlot::new(),
             others: RefCell::default(),
+            deferred: RefCell::default(),
+            release_timer: Cell::default(),
         }
     }
 
     #[inline]
     pub(super) fn add(&self, request: Started) {
+        let is_blocked = || self.connection.sender.is_blocked.get();
         let future = match request {
             Started::Queued => return,
-            Started::Fetch(begun) if !self.fetch.is_occupied() => {
+            Started::Fetch(begun) if !self.fetch.is_occupied() && !is_blocked() => {
                 return self.fetch.fill(|| (self.run_fetch)(begun));
             }
             Started::Fetch(begun) => Box::pin((self.run_fetch)(begun)),
             Started::Running(future) => future,
         };
-        self.others.borrow().push(future);
+        match is_blocked() {
+            true => self.deferred.borrow_mut().push(future),
+            false => self.others.borrow().push(future),
+        }
+    }
+
+    /// Frees the records of the responses that have waited too long for an earlier fetch.
+    #[cold]
+    fn poll_held_responses(&self, context: &mut Context<'_>, timer: Option<Box<ReleaseTimer>>) {
+        let mut timer = timer.unwrap_or_else(|| Box::new(ReleaseTimer::new()));
+        if timer
+            .poll_due(context, &self.connection.server.router)
+            .is_pending()
+        {
+            return self.release_timer.set(Some(timer));
+        }
+        let mut order = self.connection.fetch_order.borrow_mut();
+        order.held_mut().for_each(Outgoing::release_records);
     }
 }
 
-impl<F: Future<Output = Completion>> Requests for Running<'_, F> {
+impl<F: Future<Output = Completion> + 'static> Requests for Running<'_, F> {
     #[inline]
     fn poll(&self, context: &mut Context<'_>) -> bool {
         if let Some(completion) = self.fetch.poll(context) {
             completion.enqueue_reply(self.connection);
         }
         let mut others = self.others.borrow_mut();
+        if !self.deferred.borrow().is_empty() && !self.connection.sender.is_blocked.get() {
+            others.extend(self.deferred.take());
+        }
         while !others.is_empty()
             && let Poll::Ready(Some(completion)) = others.poll_next_unpin(context)
         {
             completion.enqueue_reply(self.connection);
         }
+        let timer = self.release_timer.take();
+        let is_waiting = self.fetch.is_occupied() || !others.is_empty();
+        if is_waiting && self.connection.fetch_order.borrow().has_held() {
+            self.poll_held_responses(context, timer);
+        }
         !self.connection.outbox.is_empty()
+    }
+
+    fn release_records(&self) {
+        self.connection.outbox.release_records();
     }
 
     fn unanswered(&self) -> usize {
         let futures = usize::from(self.fetch.is_occupied()) + self.others.borrow().len();
-        futures + self.connection.produces.borrow().len()
+        futures + self.deferred.borrow().len() + self.connection.produces.borrow().len()
     }
 }
 
@@ -128,14 +166,13 @@ impl Responder for Connection {
             match outgoing.reply {
                 Reply::Produce(produce) => shared.produces.put(produce),
                 Reply::Fetch(mut fetched) | Reply::Push(mut fetched) => {
-                    (fetched.payload.drain(..)).for_each(|it| buffer.push_records(it));
+                    buffer.push_records(&mut fetched.payload);
                     shared.fetch_replies.put(fetched);
                 }
                 _ => {}
             }
             buffer.responses.push(Unsent {
                 in_flight: outgoing.in_flight,
-                holds_records: outgoing.holds_records,
                 push_bytes: outgoing.push_bytes,
             });
         }
@@ -168,7 +205,7 @@ impl Responder for Connection {
 /// A reply above the limits of a frame becomes an error that says so.
 fn encode(outgoing: &mut Outgoing, encoder: &mut Encoder, out: &mut BytesMut) {
     let frame = (outgoing.api, outgoing.correlation_id);
-    let payload = outgoing.reply.payload().iter().map(FetchedData::len).sum();
+    let payload = outgoing.reply.payload().iter().map(Part::len).sum();
     let Err(error) = outgoing.reply.encode(frame, payload, encoder, out) else {
         return;
     };
@@ -192,13 +229,20 @@ mod tests {
     use super::super::outbox::Outbox;
     use super::*;
     use corelog_log::FetchPermit;
-    use corelog_replica::partition::CopiedData;
+    use corelog_protocol::{PartitionIndex, TopicId};
+    use corelog_replica::partition::{CopiedData, FetchedData};
+    use corelog_types::TopicPartition;
 
     #[test]
     fn a_push_replaced_by_an_error_releases_its_bytes() {
         let data = CopiedData::new(Bytes::from_static(&[0; 100]), FetchPermit::default(), None);
         let mut push = Box::<FetchReply>::default();
-        push.payload.push(FetchedData::Forwarded(data));
+        let id = TopicPartition {
+            topic_id: TopicId::ZERO,
+            partition: PartitionIndex::ZERO,
+        };
+        push.payload
+            .push(Part::Records(id, FetchedData::Forwarded(data)));
         let push = Reply::Push(push);
         let outbox = Outbox::new(100);
         outbox.push(Outgoing::new((ApiKey::Subscribe.code(), 1), push, None));

@@ -4,7 +4,7 @@
 //! results. Two limits apply:
 //! - credit, in payload bytes, granted by the client and consumed by pushes. Only a single batch
 //!   may overdraw it, because batches cannot be split;
-//! - the bytes queued in the connection's outbox, which bounds the memory pinned by a client that
+//! - the bytes queued in the connection's outbox, which bounds what is read for a client that
 //!   grants credit but does not read.
 //!
 //! A partition error or a preferred read replica is pushed once, and removes the partition from the
@@ -312,13 +312,15 @@ impl Pusher {
             outcome =
                 FetchOutcome::rejected(ApiError::new(ErrorCode::MessageTooLarge, message), None);
         }
+        let data = outcome.result.as_ref().map(|it| &it.data);
+        let (end, bytes) = data.map_or((None, 0), |it| (batch_end(it), it.len()));
         let mut push = connection.server.shared.fetch_replies.take();
-        let data = push.add(
+        push.add(
             &connection.server.router,
             topic_partition(&position),
             outcome,
         );
-        match batch_end(data) {
+        match end {
             Some(end) => {
                 position.fetch_offset = end.next_offset;
                 // With the client's initial epoch, reading past that epoch's end would look like
@@ -328,11 +330,14 @@ impl Pusher {
             }
             None => self.session.remove(slot),
         }
-        self.credit.take(data.len());
-        connection.access.charge(Traffic::Fetch, || data.len());
+        self.credit.take(bytes);
+        connection.access.charge(Traffic::Fetch, || bytes);
         let push = Outgoing::new((ApiKey::Subscribe.code(), self.id), Reply::Push(push), None);
-        connection.record_held(&push);
         connection.outbox.push(push);
-        at_end_of_turn(Phase::SendRecords, connection.clone());
+        match connection.sender.is_blocked.get() {
+            // The blocked write may have to release these records.
+            true => connection.flow.task.wake(),
+            false => at_end_of_turn(Phase::SendRecords, connection.clone()),
+        }
     }
 }

@@ -3,7 +3,7 @@
 use corelog_protocol::Offset;
 use corelog_protocol::record::{BatchView, EndMarker, split_batches};
 
-use super::{MemoryWait, OffsetCheck, ReadLimits};
+use super::{MemoryWait, ReadLimits, ReadPurpose};
 use crate::ReadError;
 use crate::partition::PartitionLog;
 
@@ -32,14 +32,7 @@ impl PartitionLog {
                 return Ok(());
             }
             let bytes = match self
-                .read_pieces(
-                    at,
-                    until,
-                    &PORTION,
-                    usize::MAX,
-                    None,
-                    OffsetCheck::Checksums,
-                )
+                .read_pieces(at, until, &PORTION, usize::MAX, None, ReadPurpose::Broker)
                 .await
             {
                 Err(ReadError::OutOfRange { .. }) => continue,

@@ -55,7 +55,7 @@ impl PartitionLog {
 
 impl ReadBatches {
     /// Splits the slices around the empty batches, without a copy.
-    fn remove_empty_batches(&mut self, until: Offset) {
+    pub(super) fn remove_empty_batches(&mut self, until: Offset) {
         let slices = std::mem::take(&mut self.slices);
         let reaches_end = self.next_offset >= until;
         // What is left of the current batch, which may span slices.

@@ -9,6 +9,7 @@
 
 mod checks;
 mod committed;
+mod copies;
 mod each_batch;
 mod empty_batches;
 mod from_tail;
@@ -27,8 +28,8 @@ use corelog_protocol::Offset;
 use corelog_runtime::{BLOCK, BufferSlice, Instant, ReadBuffer, now, timeout};
 
 use super::ReadError;
-use super::partition::{Bounds, LogState, OffsetCheck, PartitionLog, SegmentRead};
-use super::resources::FetchPermit;
+use super::partition::{Bounds, LogState, PartitionLog, ReadPurpose, SegmentRead};
+use super::resources::{FetchPermit, ReadSize};
 pub use checks::{BatchPrefix, PEEK_BYTES};
 pub use from_tail::ReadCursor;
 use from_tail::read_tail;
@@ -175,6 +176,14 @@ impl ReadBatches {
         self.slices.iter().map(LogSlice::held_bytes).sum()
     }
 
+    #[inline]
+    fn size(&self) -> ReadSize {
+        ReadSize {
+            record_bytes: self.bytes,
+            held_bytes: self.held_bytes(),
+        }
+    }
+
     /// Releases the log's buffers for a copy, and a permit of its size.
     #[doc(hidden)]
     pub fn into_copy(mut self) -> (Bytes, FetchPermit) {
@@ -206,7 +215,8 @@ impl PartitionLog {
         until: Offset,
         max_bytes: usize,
     ) -> Result<ReadBatches, ReadError> {
-        self.read_portion(ReadLimits::up_to(max_bytes), from, until)
+        let limits = ReadLimits::up_to(max_bytes);
+        self.read_with_permit(limits, from, until, None, ReadPurpose::Broker)
             .await
     }
 
@@ -220,11 +230,11 @@ impl PartitionLog {
         max_bytes: usize,
     ) -> Result<ReadBatches, ReadError> {
         let limits = ReadLimits::up_to(max_bytes);
-        self.read_with_permit(limits, from, until, None, OffsetCheck::Neighbours)
+        self.read_with_permit(limits, from, until, None, ReadPurpose::Repair)
             .await
     }
 
-    /// Like [`PartitionLog::read`], with explicit limits.
+    /// Like [`PartitionLog::read`], with explicit limits. What it reads from the disk stays cached.
     pub async fn read_portion(
         &self,
         portion: ReadLimits,
@@ -235,7 +245,7 @@ impl PartitionLog {
     }
 
     /// Like [`PartitionLog::read_portion`], but returns nothing if it still waits for memory at
-    /// `deadline`, and has waited for a second. Disk I/O is never abandoned.
+    /// `deadline`, and the queue has stood still for a second. Disk I/O is never abandoned.
     #[doc(hidden)]
     pub fn read_with_deadline(
         &self,
@@ -244,7 +254,7 @@ impl PartitionLog {
         until: Offset,
         deadline: Option<Instant>,
     ) -> impl Future<Output = Result<ReadBatches, ReadError>> {
-        self.read_with_permit(portion, from, until, deadline, OffsetCheck::Checksums)
+        self.read_with_permit(portion, from, until, deadline, ReadPurpose::Consumer)
     }
 
     async fn read_with_permit(
@@ -253,7 +263,7 @@ impl PartitionLog {
         from: Offset,
         until: Offset,
         deadline: Option<Instant>,
-        check: OffsetCheck,
+        purpose: ReadPurpose,
     ) -> Result<ReadBatches, ReadError> {
         let resources = &self.resources;
         let is_on_disk = || from < until && self.state().tail().batch_at(from).is_none();
@@ -261,22 +271,23 @@ impl PartitionLog {
         let window = portion.max_bytes.clamp(BLOCK, least);
         // Acquired before the disk read, so that buffers in flight count too.
         let mut wanted = if is_on_disk() {
-            self.read_sizes.held_by(window)
+            ReadSize {
+                record_bytes: self.read_sizes.window(window),
+                held_bytes: self.read_sizes.held_by(window),
+            }
         } else {
-            0
+            ReadSize::default()
         };
         loop {
             let fetch_permit = match portion.room {
-                _ if wanted == 0 || from >= until => Some(FetchPermit::default()),
-                MemoryWait::Awaited => {
-                    wait_for_memory(deadline, resources.fetch_memory.acquire_bytes(wanted)).await
-                }
-                MemoryWait::IfFree => resources.fetch_memory.try_acquire_bytes(wanted),
+                _ if wanted.held_bytes == 0 || from >= until => Some(FetchPermit::default()),
+                MemoryWait::Awaited => resources.fetch_memory.acquire_until(wanted, deadline).await,
+                MemoryWait::IfFree => resources.fetch_memory.try_acquire(wanted),
             };
             let Some(mut fetch_permit) = fetch_permit else {
                 return Ok(ReadBatches::default());
             };
-            let (mut limits, free) = (portion, self.free_fetch_memory());
+            let (mut limits, free) = (portion, self.free_fetch_memory(from));
             let mut max_held = fetch_permit.bytes() + free;
             if is_on_disk() {
                 // The first and the last buffer may be pinned for a few bytes each.
@@ -285,7 +296,8 @@ impl PartitionLog {
                     .held_by(window.min(resources.options.read_bytes));
                 // Half of what is free is left to those who come during the disk read.
                 let filled = portion.max_bytes.saturating_add(slack);
-                max_held = filled.clamp(fetch_permit.bytes(), max_held - free / 2);
+                fetch_permit.grow_if_free(filled.min(max_held - free / 2));
+                max_held = fetch_permit.bytes();
                 // Even the shortest read has room for `min_bytes` and the batch that reaches them.
                 let shortest =
                     least.max(portion.min_bytes.saturating_add(self.read_sizes.window(0)));
@@ -293,32 +305,26 @@ impl PartitionLog {
                     .saturating_sub(slack)
                     .max(shortest)
                     .min(portion.max_bytes);
-                let grown = resources
-                    .fetch_memory
-                    .try_resize_permit(fetch_permit, max_held);
-                fetch_permit = grown.unwrap_or_default();
             }
             let mut read = self
-                .read_pieces(from, until, &limits, max_held, deadline, check)
+                .read_pieces(from, until, &limits, max_held, deadline, purpose)
                 .await?;
-            wanted = read.held_bytes();
-            if let Some(fetch_permit) = resources
-                .fetch_memory
-                .try_resize_permit(fetch_permit, wanted)
-            {
+            wanted = read.size();
+            if let Some(fetch_permit) = resources.fetch_memory.try_resize(fetch_permit, wanted) {
                 read.fetch_permit = fetch_permit;
                 return Ok(read);
             }
         }
     }
 
-    /// What a reader can get of the fetch memory without waiting.
-    fn free_fetch_memory(&self) -> usize {
+    /// What a reader at `from` can get of the fetch memory without waiting.
+    #[inline]
+    fn free_fetch_memory(&self, from: Offset) -> usize {
         let memory = &self.resources.fetch_memory;
-        match memory.is_awaited() {
-            true => 0,
-            false => memory.limit().saturating_sub(memory.lent()),
-        }
+        memory.free_bytes(|| match self.state().tail().batch_at(from) {
+            Some(_) => self.bytes_from(from) as usize,
+            None => usize::MAX,
+        })
     }
 
     async fn read_pieces(
@@ -328,7 +334,7 @@ impl PartitionLog {
         portion: &ReadLimits,
         max_held: usize,
         memory_deadline: Option<Instant>,
-        check: OffsetCheck,
+        purpose: ReadPurpose,
     ) -> Result<ReadBatches, ReadError> {
         check_in_range(&self.state(), from)?;
         let mut read = ReadBatches::default();
@@ -354,7 +360,10 @@ impl PartitionLog {
             if read.bytes >= portion.min_bytes.max(1) && began.elapsed() >= MAX_FILL_TIME {
                 break;
             }
-            let found = self.segment_reader.read(self, &bounds, window, check).await;
+            let found = self
+                .segment_reader
+                .read(self, &bounds, window, purpose)
+                .await;
             let (pieces, valid) = match found {
                 Ok(SegmentRead::Batches(pieces, valid)) => (pieces, valid),
                 Ok(SegmentRead::Gap(next_offset)) => {
@@ -368,8 +377,10 @@ impl PartitionLog {
             };
             let bytes = valid.bytes;
             read.has_empty_batch |= valid.has_empty_batch;
-            self.resources
-                .count(|stats| stats.read_bytes += bytes as u64);
+            self.resources.count(|stats| {
+                stats.read_bytes += (bytes - valid.cached_bytes) as u64;
+                stats.cached_read_bytes += valid.cached_bytes as u64;
+            });
             bounds = Bounds {
                 from: valid.next_offset,
                 max_bytes: bounds.max_bytes.saturating_sub(bytes),

@@ -26,7 +26,7 @@ impl PartitionLog {
             from,
             until,
             max_bytes: limits.max_bytes,
-            max_held: self.free_fetch_memory(),
+            max_held: self.free_fetch_memory(from),
             is_first: limits.may_exceed,
             may_wait: false,
             memory_deadline: None,
@@ -41,7 +41,7 @@ impl PartitionLog {
             }
         }
         let memory = &self.resources.fetch_memory;
-        read.fetch_permit = memory.try_resize_permit(FetchPermit::default(), read.held_bytes())?;
+        read.fetch_permit = memory.try_resize(FetchPermit::default(), read.size())?;
         self.resources
             .count(|stats| stats.cached_read_bytes += read.bytes as u64);
         Some(read)

@@ -12,7 +12,7 @@ use corelog_runtime::yield_now;
 use futures_util::future::LocalBoxFuture;
 
 use super::checks::BatchPrefix;
-use super::{MemoryWait, OffsetCheck, ReadBatches, ReadLimits};
+use super::{MemoryWait, ReadBatches, ReadLimits, ReadPurpose};
 use crate::ReadError;
 use crate::partition::PartitionLog;
 use crate::producers::REMEMBERED_BATCHES;
@@ -131,7 +131,7 @@ impl PartitionLog {
                 &ONE_BATCH,
                 usize::MAX,
                 None,
-                OffsetCheck::Checksums,
+                ReadPurpose::Broker,
             )
             .await
         })

@@ -63,7 +63,7 @@ fn a_read_fills_its_size_and_is_shorter_when_fetch_memory_is_scarce() {
                 (8 * MIB - 2 * VALUE_BYTES..=8 * MIB).contains(&bytes),
                 "{bytes}"
             );
-            let _others = memory.acquire_bytes(memory.limit() - 2 * MIB).await;
+            let _others = memory.acquire_bytes(memory.limit() / 8 * 7 - 2 * MIB).await;
             let bytes = read().await;
             assert!((MIB / 2..=2 * MIB).contains(&bytes), "{bytes}");
             assert_eq!(rig.shard.stats().read_bytes == 0, is_cached);

@@ -45,6 +45,14 @@ pub(super) fn each_batch_end<'a>(
     pieces: impl Iterator<Item = &'a [u8]>,
     mut look: impl FnMut(BatchEnd),
 ) -> Option<()> {
+    each_batch(pieces, |end, _| look(end))
+}
+
+/// Like [`each_batch_end`], and also passes each batch's size.
+pub(super) fn each_batch<'a>(
+    pieces: impl Iterator<Item = &'a [u8]>,
+    mut look: impl FnMut(BatchEnd, usize),
+) -> Option<()> {
     let mut head = [0; HEAD_BYTES];
     let mut head_filled = 0;
     let mut body_left = 0;
@@ -58,7 +66,7 @@ pub(super) fn each_batch_end<'a>(
             piece = &piece[skipped + taken..];
             if head_filled == HEAD_BYTES {
                 let (end, size) = read_head(&head)?;
-                look(end);
+                look(end, size);
                 body_left = size.checked_sub(HEAD_BYTES)?;
                 head_filled = 0;
             }

@@ -51,4 +51,6 @@ canaries! {
     NewReplicaWithoutProducers,
     /// A fetch waits for a download.
     RemoteReadAwaited,
+    /// A response sends the records that it has read again without comparing their checksums.
+    RereadNotVerified,
 }

@@ -12,6 +12,7 @@
 //! | `appending`, `log_validator`, `record_validator`, `producers` | Produce: validation and deduplication |
 //! | `verification`, `transactions` | transaction verification |
 //! | `reading`, `fetch_handle` | Fetch and ListOffsets |
+//! | `record_locations`, `rereading` | the records that a waiting response has released |
 //! | `roles` | transitions between leader and follower |
 //! | `leader_replication`, `in_sync` | serving followers; the ISR |
 //! | `following`, `follower` | truncation and appends on a follower |
@@ -49,6 +50,7 @@ mod preparation;
 mod produce_hold;
 mod producers;
 mod reading;
+mod record_locations;
 mod record_validator;
 mod remote_reading;
 mod replica;
@@ -56,9 +58,11 @@ mod replica_config;
 mod replication;
 mod reply;
 mod request;
+mod rereading;
 mod retention;
 mod rewriting;
 mod roles;
+mod shared_records;
 mod submitted;
 mod task;
 #[cfg(test)]
@@ -83,6 +87,7 @@ pub(crate) use lease_probes::{LeaseProbes, SharedLeaseProbes};
 pub use local_retention::StoredOffsets;
 pub use mailbox::{Origin, ProduceProtocol};
 pub use reading::{PartitionRead, ReadFrom};
+pub use record_locations::{RecordLocations, RecordRange};
 pub use remote_reading::TierOffset;
 pub(crate) use replication::UrgentFields;
 #[doc(hidden)]
@@ -97,6 +102,7 @@ pub use request::{
     ListOffsetsOutcome, ListedOffset, OffsetSpec, Outcome, PartitionOffsets, PartitionSize,
     ProduceCommand, ProduceOutcome, Produced, ProducerDescription,
 };
+pub use shared_records::SharedRecords;
 pub use submitted::{FullMailbox, SubmittedProduce};
 pub use tiering::{HistorySource, RemoteBatches, RemoteLog, Tier};
 pub use verification::{TransactionContext, Verification, VerificationQueue};

@@ -4,7 +4,7 @@
 use std::task::Poll;
 use std::time::Duration;
 
-use corelog_log::{FetchPermit, MemoryWait, ReadError, wait_for_memory};
+use corelog_log::{FetchPermit, MemoryWait, ReadError};
 use corelog_protocol::{ErrorCode, Offset, Timestamp};
 use corelog_runtime::{Instant, sleep};
 use corelog_types::ApiError;
@@ -126,8 +126,9 @@ impl PartitionInner {
                 if bytes == 0 && is_planted(Canary::RemoteReadAwaited) {
                     sleep(Duration::from_millis(10)).await;
                 }
-                let memory = self.shard_log.fetch_memory().acquire_bytes(bytes);
-                let Some(acquired) = wait_for_memory(memory_deadline, memory).await else {
+                let memory = self.shard_log.fetch_memory();
+                let Some(acquired) = memory.acquire_bytes_until(bytes, memory_deadline).await
+                else {
                     return PartitionRead {
                         unread_bytes: UNREAD_BYTES,
                         ..Outcome::ok(Fetched::default(), range.offsets).into()

@@ -7,11 +7,11 @@ use std::collections::btree_map::Entry;
 use std::rc::Rc;
 use std::task::Poll;
 
-use bytes::Bytes;
 use corelog_log::MemoryWait;
 use corelog_protocol::{ErrorCode, FetchPartition, IsolationLevel};
 use corelog_replica::partition::{
     CopiedData, FetchCommand, FetchHandle, Fetched, FetchedData, Outcome, PartitionRead, ReadFrom,
+    SharedRecords,
 };
 use corelog_runtime::{Instant, remote, spawn_unboxed, yield_now};
 use corelog_types::{ApiError, TopicPartition};
@@ -305,7 +305,7 @@ fn unpin_if_scarce(shard: &ShardState, data: &mut FetchedData) {
     let log = shard.storage.log();
     let memory = log.fetch_memory();
     if let FetchedData::Local(read) = data
-        && memory.lent() > memory.limit() / 2
+        && memory.is_scarce()
         && read.held_bytes() > 2 * read.bytes
     {
         let (copy, permit) = std::mem::take(read).into_copy();
@@ -334,8 +334,7 @@ pub struct ForwardedRead {
     pub(super) reports: Reports,
     /// `None` closes the session.
     pub(super) read: Option<ShardRead>,
-    /// The records are copied, because log buffers never leave their shard.
-    pub(super) reply: remote::ReplySender<Vec<EntryResult<Bytes>>>,
+    pub(super) reply: remote::ReplySender<Vec<EntryResult<SharedRecords>>>,
 }
 
 pub(crate) fn serve_forwarded(shard: &Rc<ShardState>, message: ForwardedRead) {
@@ -360,10 +359,20 @@ pub(crate) fn serve_forwarded(shard: &Rc<ShardState>, message: ForwardedRead) {
     .detach();
 }
 
-async fn copy(results: Vec<EntryResult>) -> Vec<EntryResult<Bytes>> {
+async fn copy(results: Vec<EntryResult>) -> Vec<EntryResult<SharedRecords>> {
     let mut copies = Vec::with_capacity(results.len());
     let mut bytes_since_yield = 0;
     for result in results {
+        let fetched = result.outcome.result.as_ref().ok();
+        if let Some(shared) = fetched.and_then(|it| SharedRecords::of_segments(&it.data)) {
+            bytes_since_yield += shared.len();
+            copies.push(result.map(|_| shared));
+            if bytes_since_yield >= YIELD_BYTES {
+                bytes_since_yield = 0;
+                yield_now().await;
+            }
+            continue;
+        }
         let mut copy = Vec::with_capacity(result.bytes());
         for slice in result.outcome.result.iter().flat_map(|it| it.data.slices()) {
             if bytes_since_yield >= YIELD_BYTES {
@@ -373,7 +382,7 @@ async fn copy(results: Vec<EntryResult>) -> Vec<EntryResult<Bytes>> {
             copy.extend_from_slice(slice);
             bytes_since_yield += slice.len();
         }
-        copies.push(result.map(|_| copy.into()));
+        copies.push(result.map(|_| SharedRecords::Copy(copy.into())));
     }
     copies
 }

@@ -15,11 +15,13 @@
 //! | `response` | the connection's shard | reads from the shards and charges the copies |
 //! | `reports` | both | carries changes to the session |
 //! | `handles` | the owning shard | executes reads |
+//! | `reread` | both | reads the records again that a response has released |
 
 mod entries;
 mod handles;
 mod plan;
 mod reports;
+mod reread;
 mod response;
 mod session;
 mod spares;
@@ -35,6 +37,8 @@ use corelog_replica::partition::quorum_gives_lease;
 use corelog_runtime::{Semaphore, now, sleep};
 
 pub(crate) use handles::{ForwardedRead, serve_forwarded};
+pub(crate) use reread::ForwardedReread;
+pub use reread::RereadError;
 pub use session::{FetchParams, FetchSession, Reservation};
 
 use crate::state::ShardState;
@@ -61,6 +65,8 @@ pub(crate) struct FetchSessions {
     kept_memory: Semaphore,
     /// The handles of other shards' sessions.
     forwarded: RefCell<BTreeMap<SessionId, Rc<Handles>>>,
+    pub(crate) reread_bytes: Cell<u64>,
+    pub(crate) reread_failures: Cell<u64>,
 }
 
 impl FetchSessions {
@@ -71,6 +77,8 @@ impl FetchSessions {
             memory: Semaphore::new(fetch_memory_bytes),
             kept_memory: Semaphore::new(fetch_memory_bytes / 4 * 3),
             forwarded: RefCell::default(),
+            reread_bytes: Cell::new(0),
+            reread_failures: Cell::new(0),
         }
     }
 }

@@ -5,12 +5,14 @@
 //! memory alone.
 
 use bytes::Bytes;
-use corelog_log::{FetchPermit, MemoryWait, wait_for_memory};
+use corelog_log::{FetchPermit, MemoryWait};
 use corelog_protocol::{ErrorCode, ShardId};
 use corelog_replica::partition::{
-    CopiedData, FetchOutcome, Fetched, FetchedData, Outcome, ReadFrom,
+    CopiedData, FetchOutcome, Fetched, FetchedData, Outcome, ReadFrom, RecordLocations,
+    SharedRecords,
 };
-use corelog_runtime::now;
+use corelog_runtime::{Instant, now};
+use corelog_types::TopicPartition;
 
 use super::entries::Entry;
 use super::handles::{EntryResult, ReadOptions, ShardRead};
@@ -179,7 +181,8 @@ impl FetchSession {
             let outcome = &mut response.outcomes[place].1;
             if records.len() <= outcome_limit
                 && let Ok(fetched) = &mut outcome.result
-                && let Some(data) = self.charge(records, &mut FetchPermit::default())
+                && let Some(data) =
+                    self.charge(SharedRecords::Copy(records), &mut FetchPermit::default())
                 && let Some(entry) = self.entries.get_mut(slot)
             {
                 response.bytes += data.len();
@@ -230,44 +233,56 @@ impl FetchSession {
             // The records and errors of other partitions must not wait for the fetch's deadline.
             options.memory_deadline = now();
         }
-        let mut permit = FetchPermit::default();
-        // The second attempt holds a permit for a copy, so it must not wait on the other shard.
-        for memory_wait in [MemoryWait::Awaited, MemoryWait::IfFree] {
-            let max_bytes = match permit.bytes() {
-                0 => response.max_bytes,
-                bytes => bytes.min(response.max_bytes),
-            };
-            let mut plan = Plan::new(
-                ReadOptions {
-                    memory_wait,
-                    ..options
-                },
-                max_bytes,
-                false,
-                self.spares(),
-            );
-            self.plan(&mut plan, response, place);
-            let Some(PlannedRead { shard, read, .. }) = plan.finish(self.spares()).pop() else {
-                return;
-            };
-            if shard == self.router.shard_id() {
-                let result = self.handles.read(&self.router.shard, read).await.remove(0);
-                return self.add(response, result, options);
-            }
+        options.memory_wait = MemoryWait::Awaited;
+        let mut plan = Plan::new(options, response.max_bytes, false, self.spares());
+        self.plan(&mut plan, response, place);
+        let Some(PlannedRead { shard, read, .. }) = plan.finish(self.spares()).pop() else {
+            return;
+        };
+        let result = if shard == self.router.shard_id() {
+            self.handles.read(&self.router.shard, read).await.remove(0)
+        } else {
             let copy = self.forward(shard, read).await.remove(0);
-            let bytes = copy.outcome.result.as_ref().map_or(0, |it| it.data.len());
-            let result = self.charge_result(copy, &mut permit);
-            self.starved = None;
-            self.add(response, result, options);
-            if response.bytes == bytes || memory_wait == MemoryWait::IfFree {
-                return;
-            }
-            let memory = self.router.fetch_memory().acquire_bytes(bytes);
-            match wait_for_memory(Some(options.memory_deadline), memory).await {
-                Some(acquired) => permit = acquired,
-                None => return,
+            let entry = self
+                .entries
+                .get(response.outcomes[place].0)
+                .expect("it is listed");
+            self.charge_or_wait(entry.id(), copy, options.memory_deadline)
+                .await
+        };
+        self.add(response, result, options);
+    }
+
+    /// Charges a copy. If that takes a wait, the records are released meanwhile and read again.
+    async fn charge_or_wait(
+        &self,
+        id: TopicPartition,
+        mut copy: EntryResult<SharedRecords>,
+        deadline: Instant,
+    ) -> EntryResult {
+        let (memory, mut permit) = (self.router.fetch_memory(), None);
+        if let Ok(fetched) = &mut copy.outcome.result
+            && !fetched.data.is_empty()
+        {
+            let bytes = fetched.data.len();
+            permit = memory.try_acquire_bytes(bytes);
+            if permit.is_none() {
+                let locations =
+                    RecordLocations::new(|| fetched.data.slices().iter().map(|it| &it[..]));
+                fetched.data = SharedRecords::default();
+                permit = memory.acquire_bytes_until(bytes, Some(deadline)).await;
+                let all = locations.range_at(0, bytes);
+                if permit.is_some()
+                    && let Ok(Some(records)) = self.router.reread_once(id, &locations, &all).await
+                {
+                    fetched.data = SharedRecords::Copy(records);
+                } else {
+                    fetched.aborted.clear();
+                    copy.unread_bytes += bytes;
+                }
             }
         }
+        self.charge_result(copy, &mut permit.unwrap_or_default())
     }
 
     /// The read is sent when this returns.
@@ -275,7 +290,7 @@ impl FetchSession {
         &mut self,
         shard: ShardId,
         read: ShardRead,
-    ) -> impl Future<Output = Vec<EntryResult<Bytes>>> + use<> {
+    ) -> impl Future<Output = Vec<EntryResult<SharedRecords>>> + use<> {
         let places: Vec<usize> = read.entries.iter().map(|it| it.place).collect();
         let hint = self.router.hint(shard);
         self.router.metrics().mesh_hops.add(places.len() as u64);
@@ -287,7 +302,7 @@ impl FetchSession {
                     |place| EntryResult::without_records(place, with_route_hint(None, hint));
                 return places.into_iter().map(stopped).collect();
             };
-            let with_hint = |result: EntryResult<Bytes>| EntryResult {
+            let with_hint = |result: EntryResult<SharedRecords>| EntryResult {
                 outcome: with_route_hint(Some(result.outcome), hint),
                 ..result
             };
@@ -296,7 +311,11 @@ impl FetchSession {
     }
 
     /// Drops the records if there is no memory for them.
-    fn charge_result(&self, copy: EntryResult<Bytes>, permit: &mut FetchPermit) -> EntryResult {
+    fn charge_result(
+        &self,
+        copy: EntryResult<SharedRecords>,
+        permit: &mut FetchPermit,
+    ) -> EntryResult {
         let bytes = copy.outcome.result.as_ref().map_or(0, |it| it.data.len());
         let mut result = copy.map(|records| self.charge(records, permit).unwrap_or_default());
         if result.bytes() < bytes {
@@ -307,7 +326,7 @@ impl FetchSession {
     }
 
     /// Charges a copy to this shard, out of `permit` as far as that goes.
-    fn charge(&self, records: Bytes, permit: &mut FetchPermit) -> Option<FetchedData> {
+    fn charge(&self, records: SharedRecords, permit: &mut FetchPermit) -> Option<FetchedData> {
         if records.is_empty() {
             return None;
         }
@@ -316,7 +335,7 @@ impl FetchSession {
             .fetch_memory()
             .try_resize_permit(permit.split_off(records.len()), records.len())?;
         let charge = log.charge_copy(records.len());
-        Some(FetchedData::Forwarded(CopiedData::new(
+        Some(FetchedData::Forwarded(CopiedData::shared(
             records, permit, charge,
         )))
     }

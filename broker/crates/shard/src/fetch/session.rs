@@ -10,7 +10,7 @@ use bytes::Bytes;
 use corelog_log::MemoryWait;
 use corelog_metadata::MetadataImage;
 use corelog_protocol::{FetchPartition, IsolationLevel, ShardId};
-use corelog_replica::partition::FetchOutcome;
+use corelog_replica::partition::{FetchOutcome, SharedRecords};
 use corelog_runtime::{Alarm, Instant, Permit, Semaphore, now, sleep_until};
 
 use super::entries::Entries;
@@ -334,7 +334,7 @@ impl FetchSession {
         &self,
         to: ShardId,
         read: Option<ShardRead>,
-    ) -> Forwarded<Vec<EntryResult<Bytes>>> {
+    ) -> Forwarded<Vec<EntryResult<SharedRecords>>> {
         self.router
             .shard
             .mesh

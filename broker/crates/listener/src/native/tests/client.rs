@@ -85,12 +85,18 @@ impl Client {
                 }
                 return Ok(frame);
             }
-            let mut chunk = [0; 8 << 10];
-            match in_time(self.socket.read(&mut chunk)).await? {
-                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-                count => self.received.extend_from_slice(&chunk[..count]),
-            }
+            self.read().await?;
         }
+    }
+
+    /// Takes up to 8 KiB from the socket, and returns how much is buffered then.
+    pub(super) async fn read(&mut self) -> io::Result<usize> {
+        let mut chunk = [0; 8 << 10];
+        match in_time(self.socket.read(&mut chunk)).await? {
+            0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+            count => self.received.extend_from_slice(&chunk[..count]),
+        }
+        Ok(self.received.len())
     }
 
     pub(crate) async fn send_produce(&mut self, partition: i32, batch: &[u8]) -> io::Result<u32> {

@@ -41,6 +41,7 @@ impl Consumer {
             if std::mem::take(&mut self.loses_memory) {
                 let memory = self.router.fetch_memory();
                 permits.push(memory.try_acquire_bytes(memory.limit()).unwrap());
+                permits.extend(memory.try_acquire_bytes(memory.limit() - memory.lent()));
             }
             found.push((slot, bytes / self.batch_bytes));
         };

@@ -10,4 +10,5 @@ mod fetch_sessions;
 pub(crate) mod fixture;
 mod local_user;
 mod model;
+mod slow_readers;
 mod tickets;

@@ -77,12 +77,9 @@ fn without_memory_a_consumers_fetch_ends_empty_and_a_coordinators_waits() {
     lead(LeadershipOrigin::Uncontested, |led| async move {
         led.commit(produce_bytes(batch(1, 1000))).await;
         let (partition, command) = (led.partition(), fetch(0, Duration::ZERO));
-        let all = partition
-            .inner
-            .shard_log
-            .fetch_memory()
-            .acquire_bytes(usize::MAX)
-            .await;
+        let memory = partition.inner.shard_log.fetch_memory();
+        let mut all = vec![memory.acquire_bytes(usize::MAX).await];
+        all.extend(std::iter::from_fn(|| memory.try_acquire_bytes(1024)));
         let consumers = Box::pin(async {
             let outcome = partition.fetch_from(ReadFrom::Leader, command).await;
             assert!(outcome.result.as_ref().unwrap().data.is_empty());

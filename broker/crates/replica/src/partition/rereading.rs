@@ -1,0 +1,89 @@
+//! Reads the records again that a response has released.
+//!
+//! The fetch was valid when it was answered, so neither the role nor the lease is checked. The
+//! response [verifies](super::RecordLocations::matches) the bytes instead.
+
+use std::rc::Rc;
+use std::task::Poll;
+
+use corelog_log::MemoryWait;
+use corelog_protocol::record::BATCH_HEADER_BYTES;
+use corelog_protocol::{IsolationLevel, Offset};
+use corelog_runtime::now;
+use corelog_types::{ApiError, TopicPartition};
+
+use super::reading::reject_read;
+use super::{FetchCommand, Partition, RecordRange, RemoteBatches, RemoteLog};
+
+impl Partition {
+    /// Copies what is now at `range`. Returns `None` while that is being downloaded.
+    #[doc(hidden)]
+    pub async fn reread(
+        &self,
+        id: TopicPartition,
+        range: &RecordRange,
+        remote_log: &dyn Fn() -> Option<Rc<dyn RemoteLog>>,
+    ) -> Result<Option<Vec<u8>>, ApiError> {
+        let (log, length) = (&self.inner.log, range.positions.len());
+        let (mut offsets, mut copy) = (range.offsets.clone(), Vec::with_capacity(length));
+        while copy.len() < length
+            && self.inner.is_remote(offsets.start)
+            && let Some(remote) = remote_log()
+        {
+            let max_bytes = range.start_in_batch.map_or(length - copy.len(), |_| 1);
+            let recorded_end = self.inner.remote_range().map_or(offsets.end, |it| it.end);
+            let command = remote_read(id, offsets.start, max_bytes);
+            let Poll::Ready(batches) = remote.read(&command, offsets.end.min(recorded_end))? else {
+                return Ok(None);
+            };
+            copy_remote(&batches, range, &mut copy);
+            if batches.slices.is_empty() || batches.next_offset >= offsets.end {
+                return Ok(Some(copy));
+            }
+            offsets.start = batches.next_offset;
+        }
+        let copied = match range.start_in_batch {
+            Some(start) => {
+                log.copy_part_of_batch(offsets.start, start..start + length, &mut copy)
+                    .await
+            }
+            None => log.copy_batches(offsets, length, &mut copy).await,
+        };
+        copied.map_err(|error| reject_read(&error))?;
+        Ok(Some(copy))
+    }
+}
+
+fn remote_read(
+    topic_partition: TopicPartition,
+    fetch_offset: Offset,
+    max_bytes: usize,
+) -> FetchCommand {
+    FetchCommand {
+        topic_partition,
+        leader_epoch: None,
+        last_fetched_epoch: None,
+        fetch_offset,
+        max_bytes,
+        may_exceed: true,
+        min_bytes: 0,
+        deadline: now(),
+        isolation: IsolationLevel::ReadUncommitted,
+        room: MemoryWait::IfFree,
+    }
+}
+
+/// Appends the bytes of `batches` that belong to `range`.
+fn copy_remote(batches: &RemoteBatches, range: &RecordRange, copy: &mut Vec<u8>) {
+    let bytes: usize = batches.slices.iter().map(|it| it.len()).sum();
+    // A response has an empty batch only at its end.
+    if bytes == BATCH_HEADER_BYTES && batches.next_offset < range.offsets.end {
+        return;
+    }
+    let mut skipped = range.start_in_batch.unwrap_or(0);
+    for slice in &batches.slices {
+        let rest = &slice[skipped.min(slice.len())..];
+        skipped -= slice.len() - rest.len();
+        copy.extend_from_slice(&rest[..rest.len().min(range.positions.len() - copy.len())]);
+    }
+}

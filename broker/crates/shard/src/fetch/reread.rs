@@ -1,0 +1,153 @@
+//! Brings back the records that a response has released, from the shard that owns their partition.
+//!
+//! The response's shard charges the copy before it asks. The owner takes no fetch memory, so two
+//! shards never wait for each other's.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use corelog_metadata::shard_of;
+use corelog_replica::partition::{CopiedData, FetchedData, RecordLocations, RecordRange};
+use corelog_runtime::{now, remote, sleep, spawn, timeout};
+use corelog_types::{ApiError, TopicPartition};
+use futures_util::future::LocalBoxFuture;
+
+use crate::serve::local_partition;
+use crate::state::ShardState;
+use crate::{Router, ShardMessage};
+
+/// How long the disk or the object store may take. Clients give up a request after as long.
+const REREAD_TIMEOUT: Duration = Duration::from_secs(30);
+/// The least pause between two looks at a download. It grows to an eighth of the time so far.
+const MIN_PAUSE: Duration = Duration::from_millis(2);
+/// A read fails if its segment is replaced, or left to the store, at that moment.
+const ATTEMPTS: usize = 3;
+
+/// Why a response cannot be completed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RereadError {
+    #[error("compaction, a truncation or corruption has changed them")]
+    Changed,
+    #[error("{}", .0.message)]
+    Unreadable(ApiError),
+    #[error("the disk or the object store has not delivered them within {REREAD_TIMEOUT:?}")]
+    TimedOut,
+    #[error("the broker is stopping")]
+    Stopping,
+}
+
+/// `None` while the records are being downloaded.
+type RereadResult = Result<Option<Bytes>, RereadError>;
+
+impl Router {
+    /// Returns the position of a copy that includes `position`, and the copy. That has about
+    /// `max_bytes` at most, and is verified.
+    pub fn reread(
+        &self,
+        id: TopicPartition,
+        locations: Rc<RecordLocations>,
+        position: usize,
+        max_bytes: usize,
+    ) -> LocalBoxFuture<'_, Result<(usize, FetchedData), RereadError>> {
+        Box::pin(async move {
+            let max_bytes = max_bytes.min(self.fetch_memory().prompt_read_bytes());
+            let range = locations.range_at(position, max_bytes);
+            let copy = self.reread_with_retries(id, &locations, &range).await;
+            if copy.is_err() {
+                self.shard
+                    .fetch_sessions
+                    .reread_failures
+                    .update(|it| it + 1);
+            }
+            Ok((range.positions.start, copy?))
+        })
+    }
+
+    async fn reread_with_retries(
+        &self,
+        id: TopicPartition,
+        locations: &RecordLocations,
+        range: &RecordRange,
+    ) -> Result<FetchedData, RereadError> {
+        let (began, mut attempt) = (now(), 1);
+        loop {
+            let permit = self
+                .fetch_memory()
+                .acquire_bytes(range.positions.len())
+                .await;
+            match self.reread_once(id, locations, range).await {
+                Ok(Some(copy)) => {
+                    let charge = self.shard.storage.log().charge_copy(copy.len());
+                    return Ok(FetchedData::Forwarded(CopiedData::new(
+                        copy, permit, charge,
+                    )));
+                }
+                Ok(None) if began.elapsed() >= REREAD_TIMEOUT => return Err(RereadError::TimedOut),
+                Ok(None) => {}
+                Err(RereadError::Changed | RereadError::Unreadable(_)) if attempt < ATTEMPTS => {
+                    attempt += 1
+                }
+                Err(error) => return Err(error),
+            }
+            drop(permit);
+            sleep(MIN_PAUSE.max(began.elapsed() / 8)).await;
+        }
+    }
+
+    /// The caller holds a permit for the copy.
+    pub(super) async fn reread_once(
+        &self,
+        id: TopicPartition,
+        locations: &RecordLocations,
+        range: &RecordRange,
+    ) -> RereadResult {
+        let owner = shard_of(id.topic_id, id.partition, self.shards());
+        let copy = if owner == self.shard_id() {
+            read(&self.shard, id, range).await?
+        } else {
+            let range = range.clone();
+            let message =
+                |reply| ShardMessage::Reread(Box::new(ForwardedReread { id, range, reply }));
+            let reply = self.forward(self.shard.mesh.forwarders().unbounded(owner), message);
+            reply.await.ok_or(RereadError::Stopping)??
+        };
+        let Some(copy) = copy else { return Ok(None) };
+        let reread_bytes = &self.shard.fetch_sessions.reread_bytes;
+        reread_bytes.update(|it| it + copy.len() as u64);
+        match locations.matches(range, &copy) {
+            true => Ok(Some(copy)),
+            false => Err(RereadError::Changed),
+        }
+    }
+}
+
+/// A message from a response on another shard.
+#[derive(Debug)]
+pub struct ForwardedReread {
+    id: TopicPartition,
+    range: RecordRange,
+    reply: remote::ReplySender<RereadResult>,
+}
+
+impl ForwardedReread {
+    pub(crate) fn serve(self, shard: Rc<ShardState>) {
+        let Self { id, range, reply } = self;
+        spawn(async move { drop(reply.send(read(&shard, id, &range).await)) }).detach();
+    }
+}
+
+fn read<'a>(
+    shard: &'a ShardState,
+    id: TopicPartition,
+    range: &'a RecordRange,
+) -> LocalBoxFuture<'a, RereadResult> {
+    Box::pin(async move {
+        let partition = local_partition(shard, id).map_err(RereadError::Unreadable)?;
+        let remote_log = || shard.tiering.get()?.shared.readable_log(id, &partition);
+        let copy = timeout(REREAD_TIMEOUT, partition.reread(id, range, &remote_log)).await;
+        let copy = copy.map_err(|_| RereadError::TimedOut)?;
+        Ok(copy.map_err(RereadError::Unreadable)?.map(Bytes::from))
+    })
+}
