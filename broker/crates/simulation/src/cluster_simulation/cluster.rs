@@ -168,6 +168,12 @@ impl Cluster {
         }
     }
 
+    /// The sum of a counter or gauge over a running node's shards. It needs [`Overrides`].
+    pub(super) fn metric(&self, node: Node, name: &str) -> u64 {
+        let hooks = self.servers[node].hooks.borrow().upgrade().unwrap();
+        self.machine(node).enter(|| hooks.metric(name))
+    }
+
     /// Whether a client misbehaves now: once in `times`, while client faults are enabled.
     pub(super) fn should_inject_fault(&self, times: u64) -> bool {
         self.has_client_faults.get() && once_in(times)

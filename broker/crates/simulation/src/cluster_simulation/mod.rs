@@ -15,6 +15,7 @@
 //! In [`finite_disks`] disks run full and are relieved, or must not run full.
 //! [`tiered`] adds an object store with faults of its own, and restores another cluster from it.
 //! In [`bucket`] copies of a cluster share its store, objects vanish, and a year passes.
+//! In [`stalled_consumers`] a log changes while responses from it are half sent.
 //!
 //! A failure prints the timeline of injected faults. `RUST_LOG=info` adds the brokers' logs.
 
@@ -45,6 +46,7 @@ mod random;
 mod runner;
 mod scenarios;
 mod self_care;
+mod stalled_consumers;
 mod store_setup;
 mod tiered;
 

@@ -52,6 +52,14 @@ impl Overrides {
 }
 
 impl Hooks {
+    pub(super) fn metric(&self, name: &str) -> u64 {
+        let routers = self.routers.borrow();
+        let snapshots = routers.iter().map(Router::snapshot);
+        let all = snapshots.flat_map(|it| [it.counters, it.gauges].concat());
+        let values = all.filter(|it| it.0 == name).map(|it| it.2);
+        values.reduce(|sum, it| sum + it).unwrap()
+    }
+
     pub(super) fn any_router(&self) -> Router {
         pick(self.routers.borrow().as_slice())
     }
@@ -65,6 +73,9 @@ impl ShardHooks for Hooks {
                 .fail(format!("a partition is suspect: {suspect:?}"));
         }
         *options = log_options();
+        if self.cluster.plan.has_long_tails {
+            options.cache_bytes_per_partition = 1 << 20;
+        }
         *pool = BufferPool::new(8 << 20);
     }
 

@@ -74,6 +74,8 @@ pub(super) struct Plan {
     pub(super) checks_progress: bool,
     /// Runs [`super::consumers`], and opens Kafka's port for them.
     pub(super) has_consumers: bool,
+    /// Records stay in memory despite [`super::overrides`].
+    pub(super) has_long_tails: bool,
     /// `shard.memory.bytes`
     pub(super) memory: ByteSize,
     has_secret: bool,
@@ -123,6 +125,7 @@ impl Plan {
             length: Duration::from_millis(draw(1_500..4_000)),
             checks_progress: false,
             has_consumers: false,
+            has_long_tails: false,
             memory: ByteSize::mib(256),
             // Without `cluster.nodes`, a broker can authenticate peers only by the secret.
             has_secret: grows || once_in(2),
@@ -362,6 +365,17 @@ impl Plan {
             lag_ms: 1_500,
             detects_outliers: false,
             ..Self::combined_nodes()
+        }
+    }
+
+    /// For [`super::stalled_consumers`].
+    pub(super) fn stalled_consumers(nodes: usize, scrubs_promptly: bool) -> Self {
+        Self {
+            shard_counts: if nodes > 1 { &[1, 1, 2] } else { &[1, 2, 3] },
+            has_consumers: true,
+            has_long_tails: once_in(2),
+            scrubs_promptly,
+            ..Self::bucket(nodes)
         }
     }
 

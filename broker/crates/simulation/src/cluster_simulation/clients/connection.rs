@@ -139,6 +139,11 @@ impl ClientConnection {
         self.fill(1).await
     }
 
+    /// Takes at least `bytes` more from the socket. Cancel-safe.
+    pub(crate) async fn buffer(&mut self, bytes: usize) -> Option<()> {
+        self.fill(self.received.len() + bytes).await
+    }
+
     async fn fill(&mut self, length: usize) -> Option<()> {
         while self.received.len() < length {
             self.read().await?;

@@ -30,7 +30,14 @@ pub(crate) async fn produce(
             .append(time, None, Some(&value.to_le_bytes()), &[])
             .unwrap();
     }
-    let bytes = batch.finish(None).to_vec();
+    produce_batch(client, id, &batch.finish(None)).await
+}
+
+pub(crate) async fn produce_batch(
+    client: &mut Client,
+    id: PartitionId,
+    bytes: &[u8],
+) -> Option<Offset> {
     let request = ProduceRequest {
         acks: Acks::All,
         timeout_ms: TIMEOUT_MS,
@@ -44,7 +51,7 @@ pub(crate) async fn produce(
     };
     let error_of = |it: &ProduceResponse| it.partitions[0].error;
     let response = client
-        .call(1, (Target::Leader(id), &request, &bytes), error_of)
+        .call(1, (Target::Leader(id), &request, bytes), error_of)
         .await?;
     let result = &response.message.partitions[0];
     client

@@ -21,7 +21,7 @@ const FIRST_WITH_SESSIONS: i16 = 7;
 const INITIAL_EPOCH: i32 = 0;
 const SESSIONLESS_EPOCH: i32 = -1;
 
-pub(super) struct KafkaFetcher<'a> {
+pub(crate) struct KafkaFetcher<'a> {
     pub(super) connection: ClientConnection,
     cluster: &'a Cluster,
     options: &'a ConsumerOptions,

@@ -25,7 +25,7 @@ use super::model::ProcessRun;
 use super::random::pause;
 use consumer::Consumer;
 pub(super) use leader_offsets::LeaderOffsets;
-pub(super) use transport::PartitionData;
+pub(super) use transport::{FetchParams, Mode, PartitionData, Transport};
 
 /// The events that a long run with consumers must meet.
 pub(super) const COVERAGE: &[&str] = &[

@@ -15,7 +15,7 @@ use super::super::model::PartitionId;
 use super::super::random::pick;
 use super::transport::{FetchParams, Mode, PartitionData};
 
-pub(super) struct NativeFetcher {
+pub(crate) struct NativeFetcher {
     pub(super) connection: ClientConnection,
     subscription: Option<Subscription>,
 }

@@ -16,7 +16,7 @@ use super::kafka::KafkaFetcher;
 use super::native::NativeFetcher;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mode {
+pub(crate) enum Mode {
     Session,
     Sessionless,
     NativeFetch,
@@ -24,12 +24,12 @@ pub(super) enum Mode {
 }
 
 impl Mode {
-    pub(super) fn draw() -> Self {
+    pub(crate) fn draw() -> Self {
         use Mode::{NativeFetch, Session, Sessionless, Subscription};
         pick(&[Session, Session, Sessionless, NativeFetch, Subscription])
     }
 
-    pub(super) fn counted_as(self) -> &'static str {
+    pub(crate) fn counted_as(self) -> &'static str {
         match self {
             Self::Session => "reads by fetch sessions",
             Self::Sessionless => "reads by Kafka's sessionless fetches",
@@ -41,17 +41,17 @@ impl Mode {
 
 /// A request's fields beside its partitions.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct FetchParams {
-    pub(super) mode: Mode,
-    pub(super) isolation: IsolationLevel,
-    pub(super) min_bytes: u32,
-    pub(super) max_bytes: u32,
-    pub(super) partition_max_bytes: u32,
-    pub(super) max_wait_ms: u32,
+pub(crate) struct FetchParams {
+    pub(crate) mode: Mode,
+    pub(crate) isolation: IsolationLevel,
+    pub(crate) min_bytes: u32,
+    pub(crate) max_bytes: u32,
+    pub(crate) partition_max_bytes: u32,
+    pub(crate) max_wait_ms: u32,
 }
 
 impl FetchParams {
-    pub(super) fn draw() -> Self {
+    pub(crate) fn draw() -> Self {
         Self {
             mode: Mode::draw(),
             isolation: pick(&[
@@ -66,7 +66,7 @@ impl FetchParams {
     }
 
     /// Draws what changes from one fetch to the next.
-    pub(super) fn draw_wait(&mut self) {
+    pub(crate) fn draw_wait(&mut self) {
         (self.min_bytes, self.max_wait_ms) = match self.mode {
             Mode::Subscription => (1, u32::MAX),
             _ if once_in(5) => (pick(&[200, 2_000, 20_000]), pick(&[10, 2_000])),
@@ -74,7 +74,7 @@ impl FetchParams {
         };
     }
 
-    pub(super) fn max_wait(&self) -> Duration {
+    pub(crate) fn max_wait(&self) -> Duration {
         Duration::from_millis(self.max_wait_ms.into())
     }
 }
@@ -82,21 +82,21 @@ impl FetchParams {
 /// One partition's part of a response or a push.
 pub(crate) struct PartitionData {
     pub(crate) partition_id: PartitionId,
-    pub(super) error: ErrorCode,
-    pub(super) high_watermark: i64,
+    pub(crate) error: ErrorCode,
+    pub(crate) high_watermark: i64,
     pub(crate) last_stable_offset: i64,
     pub(crate) aborted: Vec<AbortedTransaction>,
     pub(crate) batches: Bytes,
 }
 
 /// A connection. Its methods return `None` once it is broken.
-pub(super) enum Transport<'a> {
+pub(crate) enum Transport<'a> {
     Kafka(KafkaFetcher<'a>),
     Native(NativeFetcher),
 }
 
 impl<'a> Transport<'a> {
-    pub(super) async fn connect(
+    pub(in super::super) async fn connect(
         cluster: &'a Cluster,
         options: &'a ConsumerOptions,
         node: Node,
@@ -117,7 +117,7 @@ impl<'a> Transport<'a> {
     }
 
     /// Asks for the records from these positions on.
-    pub(super) async fn send(
+    pub(crate) async fn send(
         &mut self,
         params: FetchParams,
         positions: &[(PartitionId, Offset)],
@@ -129,14 +129,22 @@ impl<'a> Transport<'a> {
     }
 
     /// Waits for the first byte of a response. Cancel-safe.
-    pub(super) async fn readable(&mut self) -> Option<()> {
+    pub(crate) async fn readable(&mut self) -> Option<()> {
         match self {
             Self::Kafka(fetcher) => fetcher.connection.readable().await,
             Self::Native(fetcher) => fetcher.connection.readable().await,
         }
     }
 
-    pub(super) async fn receive(&mut self) -> Option<Vec<PartitionData>> {
+    /// Takes at least `bytes` more from the socket. Cancel-safe.
+    pub(crate) async fn buffer(&mut self, bytes: usize) -> Option<()> {
+        match self {
+            Self::Kafka(fetcher) => fetcher.connection.buffer(bytes).await,
+            Self::Native(fetcher) => fetcher.connection.buffer(bytes).await,
+        }
+    }
+
+    pub(crate) async fn receive(&mut self) -> Option<Vec<PartitionData>> {
         match self {
             Self::Kafka(fetcher) => fetcher.receive().await,
             Self::Native(fetcher) => fetcher.receive().await,
