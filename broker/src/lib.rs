@@ -97,7 +97,7 @@ pub mod metrics {
     /// respond is only reported as down.
     pub fn encode(page: Page) -> String {
         let revision = corelog_server::revision_of(crate::BUILT_VERSION);
-        encode_with_cluster(page, None, None, FollowerLags::default(), revision)
+        encode_with_cluster(page, None, None, None, FollowerLags::default(), revision)
     }
 }
 

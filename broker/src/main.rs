@@ -2,11 +2,12 @@
 
 use std::process::ExitCode;
 
+use corelog_runtime::ReleasingAllocator;
 use mimalloc::MiMalloc;
 
 /// mimalloc uses huge pages, so a 1 MiB direct write is one DMA segment, not hundreds.
 #[global_allocator]
-static ALLOCATOR: MiMalloc = MiMalloc;
+static ALLOCATOR: ReleasingAllocator<MiMalloc> = ReleasingAllocator::new(MiMalloc);
 
 fn main() -> ExitCode {
     corelog_server::run_program(env!("BUILT_VERSION"))

@@ -61,7 +61,7 @@ fn mistakes_are_explained_and_change_nothing() {
             "set --broker 1 listener.name.ext.max.connections=4",
             "not by listener",
         ),
-        ("set --cluster socket.send.buffer.bytes=1", "no effect here"),
+        ("set --cluster queued.max.requests=1", "no effect here"),
         ("set --cluster xyzzy.plugh=1", "no such setting"),
         ("set --broker 7 log.roll.ms=1h", "there is no broker 7"),
         ("unset --broker 1 cores", "not a dynamic broker setting"),

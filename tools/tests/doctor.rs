@@ -19,3 +19,26 @@ fn io_engine_comes_from_the_environment_or_else_the_file() {
         assert_eq!(report.contains("io_uring"), !demands_epoll, "{report}");
     }
 }
+
+#[test]
+fn the_memory_account_is_summed_and_a_setting_that_exceeds_it_is_named() {
+    let dir = tempfile::tempdir().unwrap();
+    for (tiering, fits) in [("16 MiB", true), ("1024 GiB", false)] {
+        let mut command = corelog(&["doctor", "--format", "json"]);
+        command
+            .current_dir(&dir)
+            .env("CORELOG_REMOTE_LOG_MEMORY_BYTES", tiering);
+        let report: serde_json::Value =
+            serde_json::from_slice(&command.output().unwrap().stdout).unwrap();
+        let memory = &report["memory"];
+        let parts = memory["parts"].as_object().unwrap().values();
+        let sum: u64 = parts.map(|it| it.as_u64().unwrap()).sum();
+        assert_eq!(memory["total_bytes"], sum);
+        let exceeds = sum > memory["limit_bytes"].as_u64().unwrap();
+        assert!(!(fits && exceeds), "{report}");
+        let is_named = report["findings"]
+            .to_string()
+            .contains("lower remote.log.memory.bytes");
+        assert_eq!(is_named, exceeds, "{report}");
+    }
+}

@@ -7,6 +7,7 @@ mod faults;
 mod fixture;
 mod gaps;
 mod going_back;
+mod memory;
 mod merging;
 mod reading;
 mod replicas;

@@ -325,7 +325,7 @@ pub(crate) struct DoctorArguments {
     /// The broker's data directory. If it does not exist, its nearest existing parent is checked.
     #[arg(long, default_value = ".", value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
-    /// The broker's configuration file, for its `io.engine`. CORELOG_IO_ENGINE overrides that.
+    /// The broker's configuration file, for `io.engine` and the memory. CORELOG_ variables override it.
     #[arg(long, env = "CORELOG_CONFIG", value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
 }

@@ -58,7 +58,14 @@ const AREAS: [(&str, &[&str]); 17] = [
     ),
     (
         "The broker",
-        &["data.dir", "broker.id", "cluster.id", "cores", "shutdown."],
+        &[
+            "data.dir",
+            "broker.id",
+            "cluster.id",
+            "cores",
+            "memory.",
+            "shutdown.",
+        ],
     ),
     (
         "The cluster",

@@ -31,6 +31,7 @@ mod layers;
 mod listen_address;
 mod listener_overrides;
 mod listeners;
+mod memory_account;
 mod printing;
 mod process_roles;
 mod quorum;
@@ -75,6 +76,7 @@ pub use listen_address::ListenAddress;
 pub use listener_overrides::ListenerOverrides;
 #[doc(hidden)]
 pub use listeners::{Listener, PLAINTEXT};
+pub use memory_account::{JOURNAL_BUFFER_BYTES, MemoryAccount, MemoryShortage};
 pub use process_roles::ProcessRoles;
 pub use secret::Secret;
 pub use security::{

@@ -251,10 +251,19 @@ impl BrokerProcess {
 
     /// Memory that the process holds.
     pub fn resident_bytes(&self) -> u64 {
+        self.status_bytes("VmRSS:")
+    }
+
+    /// The most memory that the process has held, without its code.
+    pub fn peak_heap_bytes(&self) -> u64 {
+        self.status_bytes("VmHWM:") - self.status_bytes("RssFile:")
+    }
+
+    fn status_bytes(&self, field: &str) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
         let line = status
             .lines()
-            .find_map(|line| line.strip_prefix("VmRSS:"))
+            .find_map(|line| line.strip_prefix(field))
             .expect("proc(5)");
         let kilobytes: u64 = line.trim().trim_end_matches(" kB").parse().unwrap();
         kilobytes * 1024

@@ -10,7 +10,7 @@ use corelog_protocol::native::{
     DecodeError, Encoder, ErrorResponse, FRAME_HEADER_BYTES, Frame, FrameError, FrameHeader,
     FrameKind, FrameLimits, decode_frame,
 };
-use corelog_runtime::{Connection, ReadHalf, WriteHalf};
+use corelog_runtime::{Connection, ReadHalf, SocketClass, WriteHalf};
 
 /// The size limit of a request or response body.
 pub(super) const MAX_BODY_BYTES: usize = 64 << 20;
@@ -84,6 +84,7 @@ pub(super) fn split(socket: Connection, unread: BytesMut) -> (Reader, WriteHalf)
     if let Err(error) = socket.set_keepalive(KEEPALIVE) {
         tracing::debug!(%error, "no keepalive");
     }
+    socket.size_buffers(SocketClass::Peer);
     let (socket, writer) = socket.split();
     (Reader { socket, unread }, writer)
 }

@@ -15,6 +15,7 @@
 //! An `async fn` is compiled in each crate that awaits it. So the back ends return boxed futures,
 //! except for the real reads, writes and fsyncs.
 
+mod allocator;
 mod backend;
 mod buffer;
 mod canary;
@@ -54,6 +55,7 @@ use on_glommio as engine;
 #[cfg(not(feature = "glommio"))]
 use ring as engine;
 
+pub use allocator::{ReleasingAllocator, release_freed_memory_above, resident_bytes};
 pub use buffer::{
     AlignedBuffer, AppendBuffer, BLOCK, BufferPool, BufferSlice, Charge, OutOfBudget,
 };
@@ -73,7 +75,8 @@ pub use header_crc::header_crc32c;
 pub use io_engine::IoEngine;
 pub use mesh::{Mesh, MeshFull, MeshPort, MeshSender, Progress, latest, remote};
 pub use net::{
-    AcceptedSocket, ByLocalAddress, Connection, Listener, ListeningSocket, ReadHalf, WriteHalf,
+    AcceptedSocket, ByLocalAddress, Connection, Listener, ListeningSocket, ReadHalf,
+    SocketBufferOptions, SocketBuffers, SocketClass, WriteHalf,
 };
 #[doc(hidden)]
 pub use prefetch::{CACHE_LINE, prefetch, prefetch_bytes};

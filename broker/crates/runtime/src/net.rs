@@ -9,6 +9,7 @@
 
 mod by_local_address;
 mod encryption;
+mod socket_buffers;
 mod stream;
 
 use std::cell::{OnceCell, RefCell};
@@ -29,6 +30,7 @@ use super::sim::{SimulatedListener, SimulatedPort, SimulatedSocket, SimulatedStr
 use super::tls::Session;
 use super::{engine, real, yield_now};
 pub use by_local_address::ByLocalAddress;
+pub use socket_buffers::{SocketBufferOptions, SocketBuffers, SocketClass};
 use stream::Stream;
 pub(crate) use stream::Transport;
 
@@ -482,12 +484,6 @@ impl WriteHalf {
     /// See [`Connection::shutdown`]: stops the other half too.
     pub fn shutdown(&self) -> io::Result<()> {
         self.0.transport.shutdown()
-    }
-
-    /// The bytes in the kernel's send queue; `None` if unknown.
-    #[doc(hidden)]
-    pub fn unacknowledged_bytes(&self) -> Option<usize> {
-        self.0.transport.unacknowledged_bytes()
     }
 
     /// Sends FIN. The read half stays usable.

@@ -62,18 +62,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_authentication::Verifier;
-use corelog_config::{BrokerConfig, ConfigError};
+use corelog_config::{BrokerConfig, ConfigError, MemoryAccount};
 use corelog_datadir::data_dir::{DataDir, DataDirError, Ports, has_properties};
 use corelog_listener::AuditFile;
 use corelog_metadata::Incarnation;
 use corelog_protocol::ShardId;
 use corelog_runtime::{
     Finding, MeshSender, Progress, Reserve, Severity, grow_descriptor_table, is_full,
-    probe_machine_for, raise_open_files_limit, remote,
+    probe_machine_for, raise_open_files_limit, remote, resident_bytes,
 };
 use corelog_shard::{ShardMessage, metadata_mesh_index};
 use corelog_telemetry::metrics::{
-    ClusterSnapshot, FollowerLags, PortStats, ShardSnapshot, ShardStats,
+    ClusterSnapshot, FollowerLags, MemoryStats, PortStats, ShardSnapshot, ShardStats,
 };
 use corelog_telemetry::{Trouble, TroubleKind};
 use corelog_tiering::RemoteStore;
@@ -174,7 +174,7 @@ impl Broker {
         let Resources {
             mut cpus,
             files,
-            cache_extension,
+            memory,
         } = Resources::for_this_machine(&mut config)?;
         if !config.is_broker() {
             cpus.clear();
@@ -216,7 +216,7 @@ impl Broker {
             config: Arc::clone(&config),
             shards,
             files,
-            cache_extension,
+            cache_extension: usize::try_from(memory.cache_extension()).unwrap_or(usize::MAX),
             data_dir: data_dir.path().to_owned(),
             directory: data_dir.directory(),
             cluster_id: named.or(config.cluster_id.as_deref()).map(str::to_owned),
@@ -235,7 +235,9 @@ impl Broker {
         node.use_remote_store(&remote_store);
         let audit_file = config.audit_file.as_ref().map(|path| node.audit_to(path));
         let exposure = node.watch_exposure();
+        node.use_memory_account(&memory);
         let ask = MeshStatsSource {
+            memory,
             remote_store,
             verifier,
             audit_file: audit_file.transpose()?,
@@ -349,6 +351,7 @@ impl Drop for Broker {
 
 /// Queries the shards and the metadata thread over the mesh, for the HTTP thread.
 struct MeshStatsSource {
+    memory: MemoryAccount,
     remote_store: Arc<RemoteStore>,
     verifier: Arc<Verifier>,
     audit_file: Option<Arc<AuditFile>>,
@@ -396,6 +399,15 @@ impl StatsSource for MeshStatsSource {
             cleartext_peer_connections: self.exposure.peer_acceptor.cleartext_connections() as u64,
             handshakes: self.certificates.handshakes(),
             certificate_expiry_seconds: self.certificates.expiry_seconds(),
+        })
+    }
+
+    fn memory(&self) -> Option<MemoryStats> {
+        Some(MemoryStats {
+            limit: self.memory.limit(),
+            parts: self.memory.parts(),
+            resident: resident_bytes().unwrap_or(0),
+            uploads: self.remote_store.upload_bytes() as u64,
         })
     }
 

@@ -28,6 +28,7 @@ use futures_util::future::LocalBoxFuture;
 use crate::ShardTiering;
 use crate::backups::{backup_topics, check_store, sleep_for_setting};
 use crate::failure::Failure;
+use crate::slots::bytes_to_build;
 use crate::store::Trouble;
 
 /// The tries of one put, before a copy that may have taken hours is given up.
@@ -317,7 +318,12 @@ impl BackupWriter {
                 log.bytes_from(cursor.offsets.end) as usize,
             );
             let bytes = limits.object_bytes.min(left + limits.piece_bytes);
-            let _slot = shard.store.upload_slots.acquire(unix_millis(), bytes).await;
+            let memory = bytes_to_build(bytes, &topic.config);
+            let _slot = shard
+                .store
+                .upload_slots
+                .acquire(unix_millis(), memory)
+                .await;
             if let Some(built) = self.build(&mut cursor, bytes).await? {
                 objects.push(self.put_object(built).await?);
             }

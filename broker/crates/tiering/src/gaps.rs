@@ -13,6 +13,7 @@ use futures_util::future::select;
 use crate::canary::{Canary, is_planted};
 use crate::failure::Failure;
 use crate::leader::Leader;
+use crate::slots::bytes_to_build;
 use crate::store::Trouble;
 
 /// The listings for a lasting gap become rarer, down to one in this many retention checks.
@@ -155,7 +156,8 @@ impl Leader {
                 }
             };
             while !gap.is_empty() {
-                let slot = self.shard.store.upload_slots.acquire(0, object_bytes).await;
+                let memory = bytes_to_build(object_bytes, &led.config);
+                let slot = self.shard.store.upload_slots.acquire(0, memory).await;
                 let Some(built) = self
                     .build(&led.log, gap.clone(), epoch, object_bytes)
                     .await?

@@ -183,7 +183,7 @@ impl Leader {
             .shard
             .store
             .upload_slots
-            .acquire(0, last.size as usize)
+            .acquire(0, 2 * last.size as usize)
             .await;
         let built = self.rebuild(&[last], end, self.epoch).await?;
         self.add_upload(self.put(built, slot).await?);

@@ -11,6 +11,8 @@ use std::sync::Mutex;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use corelog_config::TopicConfig;
+use corelog_remote::{OBJECT_BYTES, PIECE_BYTES};
 use corelog_runtime::{Instant, now};
 
 use crate::store::lock;
@@ -86,6 +88,10 @@ impl UploadSlots {
         }
     }
 
+    pub(crate) fn taken_bytes(&self) -> usize {
+        self.memory_bytes - lock(&self.state).free_bytes
+    }
+
     /// The size of the next object of a partition. Small ones cost more requests, so they are made only
     /// if the memory holds back uploads that are behind.
     pub(crate) fn object_bytes(&self, full_bytes: usize, is_behind: bool) -> usize {
@@ -143,6 +149,16 @@ impl UploadSlots {
         if let Some(next) = next {
             next.wake();
         }
+    }
+}
+
+/// The memory for building an object of up to `object_bytes`. A batch may be larger than that, and is
+/// held twice: as it was read, and in the object. The cap keeps a topic that merely allows huge
+/// batches from being uploaded one object at a time.
+pub(crate) fn bytes_to_build(object_bytes: usize, topic: &TopicConfig) -> usize {
+    match topic.max_message_bytes.as_usize() {
+        batch if batch <= 2 * PIECE_BYTES => object_bytes,
+        batch => (object_bytes.max(batch) + batch).min(OBJECT_BYTES),
     }
 }
 

@@ -118,6 +118,11 @@ impl RemoteStore {
         url.map_or(Ok(()), |url| store_config(config, url).map(drop))
     }
 
+    /// The memory that uploads and merges have reserved.
+    pub fn upload_bytes(&self) -> usize {
+        self.upload_slots.taken_bytes()
+    }
+
     /// What is failing now, for `/health`, and for how long.
     pub fn trouble(&self) -> Option<(String, Duration)> {
         let of_lease = lock(&self.lease).trouble.clone();

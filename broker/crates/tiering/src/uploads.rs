@@ -22,7 +22,7 @@ use crate::failure::Failure;
 use crate::leader::{Leader, Led};
 use crate::producers::SnapshotSchedule;
 use crate::schedule::{Arrivals, has_reached};
-use crate::slots::Slot;
+use crate::slots::{Slot, bytes_to_build};
 use crate::store::Trouble;
 
 /// Replaces a longer `remote.copy.max.lag.ms` while a live follower is out of sync. Its disk may be
@@ -163,7 +163,8 @@ impl Leader {
             let mut arrived_ms = now_ms;
             if !progress.has_looked {
                 // Otherwise each change of leader would restart the wait.
-                let first = Box::pin(log.read_for_upload(from..stable_end, 0.0)).await?;
+                // Unpaced, or all partitions would hold what they have read while they wait.
+                let first = Box::pin(log.read_for_upload(from..stable_end, 1.0)).await?;
                 let written = BatchView::parse(&first).map(|(it, _)| it.max_timestamp().get());
                 arrived_ms = written.map_or(now_ms, |it| it.min(now_ms));
             }
@@ -231,7 +232,8 @@ impl Leader {
         self.writable().await?;
         self.begin_snapshots(&progress.snapshots).await?;
         let (store, until, sizes) = (&self.shard.store, offsets.end, &progress.attempted_sizes);
-        let segment_bytes = self.led()?.config.segment_bytes.get();
+        let topic = &self.led()?.config.clone();
+        let segment_bytes = topic.segment_bytes.get();
         let due_bytes = log
             .bytes_from(offsets.start)
             .saturating_sub(log.bytes_from(until));
@@ -250,7 +252,8 @@ impl Leader {
             }
             let time_ms = time_of(log, from).await;
             let bytes = *sizes.borrow_mut().entry(from).or_insert_with(new_size);
-            let slot = store.upload_slots.acquire(time_ms, bytes).await;
+            let memory = bytes_to_build(bytes, topic);
+            let slot = store.upload_slots.acquire(time_ms, memory).await;
             let built = self
                 .build(log, from..until, self.epoch, bytes)
                 .await
@@ -314,7 +317,7 @@ impl Leader {
             let backlog = store.upload_credit().backlog(pressure, now());
             let pushed = builder.push(&log.read_for_upload(rest, backlog).await?)?;
             store.upload_credit().spend(pushed as u64);
-            if pushed == 0 {
+            if pushed == 0 || builder.size() >= max_bytes {
                 break;
             }
             yield_now().await;

@@ -78,6 +78,21 @@ macro_rules! append_rows {
             socket_request_max_bytes: ByteSize = ByteSize::mib(100),
             Allowed::bytes(ByteSize::kib(64), ByteSize::gib(1));
 
+        /// `SO_SNDBUF` of clients' connections. With -1, Linux tunes it within the memory account.
+        "socket.send.buffer.bytes" =>
+            socket_send_buffer_bytes: Option<ByteSize> = None,
+            Allowed::bytes(ByteSize::bytes(0), ByteSize::bytes(i32::MAX as u64)).or_unlimited(-1);
+
+        /// The same for `SO_RCVBUF`.
+        "socket.receive.buffer.bytes" =>
+            socket_receive_buffer_bytes: Option<ByteSize> = None,
+            Allowed::bytes(ByteSize::bytes(0), ByteSize::bytes(i32::MAX as u64)).or_unlimited(-1);
+
+        /// `SO_RCVBUF` of the connections between brokers' shards.
+        "replica.socket.receive.buffer.bytes" =>
+            replica_socket_receive_buffer_bytes: Option<ByteSize> = None,
+            Allowed::bytes(ByteSize::bytes(0), ByteSize::bytes(i32::MAX as u64)).or_unlimited(-1);
+
         /// The largest fetch response; a single larger batch is sent alone.
         "fetch.max.bytes" =>
             fetch_max_bytes: ByteSize = ByteSize::mib(55),

@@ -36,7 +36,7 @@ macro_rules! append_rows {
             Allowed::OptionalText("`name=value`, separated by commas");
 
         /// The broker's memory for tiered storage, half for uploads and half for reads. Taken when
-        /// needed.
+        /// needed. The default is at most a tenth of the memory.
         "remote.log.memory.bytes" =>
             remote_log_memory_bytes: ByteSize = ByteSize::mib(256),
             Allowed::bytes(ByteSize::mib(16), ByteSize::gib(1024));

@@ -4,9 +4,15 @@ macro_rules! append_rows {
     ($($earlier:tt)*) => { broker_table! {
         $($earlier)*
 
+        /// The broker fits its defaults to this much memory, if its machine and container have more.
+        "memory.limit.bytes" =>
+            memory_limit_bytes: Option<ByteSize> = None,
+            Allowed::bytes(ByteSize::mib(128), ByteSize::gib(65_536)).or_unlimited(-1);
+
         /// Buffer memory per shard; at the limit, producers wait. The default shrinks to fit the
-        /// machine, whereas an explicit value that does not fit fails startup. At least twice
-        /// `socket.request.max.bytes`. Unless it is set, the cache may also use spare memory.
+        /// machine, whereas an explicit value that does not fit causes a warning or fails startup.
+        /// At least twice `socket.request.max.bytes`. Unless it is set, the cache may also use spare
+        /// memory.
         "shard.memory.bytes" =>
             shard_memory_bytes: ByteSize = ByteSize::mib(256),
             Allowed::bytes(ByteSize::mib(16), ByteSize::gib(1024));
@@ -47,7 +53,8 @@ macro_rules! append_rows {
 
         /// Producer states per shard: one of about 180 bytes per idempotent producer and partition.
         /// At the limit the longest idle are evicted, and their retries become duplicates. Open
-        /// transactions are never evicted; at 15/16 of the limit, no more can open.
+        /// transactions are never evicted; at 15/16 of the limit, no more can open. The default
+        /// shrinks to fit the memory.
         "shard.producers.max" =>
             shard_producers_max: usize = 100_000,
             Allowed::integer(1_000, 1_000_000);

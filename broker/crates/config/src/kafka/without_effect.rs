@@ -26,12 +26,10 @@ pub(crate) const ALL: &[&str] = &[
     "socket.connection.setup.timeout.max.ms",
     "socket.connection.setup.timeout.ms",
     "socket.listen.backlog.size",
-    "socket.receive.buffer.bytes",
-    "socket.send.buffer.bytes",
     "transaction.state.log.load.buffer.size",
     // Followers do not fetch: leaders push.
     "replica.fetch.*",
-    "replica.socket.*",
+    "replica.socket.timeout.ms",
     // The timing of Kafka's own background work.
     "controlled.shutdown.max.retries",
     "controlled.shutdown.retry.backoff.ms",

@@ -68,15 +68,15 @@ fn a_server_properties_means_what_it_means_to_kafka() {
     let warnings = assert_sets(
         properties(SERVER),
         "broker.id=7 cluster.nodes=7@localhost:9093 data.dir=/srv/données num.partitions=4 \
-         log.retention.ms=172800000 transaction.state.log.min.isr=1 delete.topic.enable=false",
+         log.retention.ms=172800000 transaction.state.log.min.isr=1 delete.topic.enable=false \
+         socket.receive.buffer.bytes=65536 socket.send.buffer.bytes=65536",
     );
     assert_eq!(
         warnings,
         "as in Kafka, every program that reaches port 9093 can act as a node: set \
          `cluster.secret` to prevent that\n\
          these settings of Kafka have no effect here: num.io.threads, num.network.threads, \
-         num.recovery.threads.per.data.dir, share.coordinator.state.topic.min.isr, \
-         socket.receive.buffer.bytes, socket.send.buffer.bytes"
+         num.recovery.threads.per.data.dir, share.coordinator.state.topic.min.isr"
     );
     let (config, _) = properties(SERVER).unwrap();
     assert!(!config.lists_other_nodes());

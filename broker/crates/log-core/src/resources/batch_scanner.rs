@@ -46,7 +46,7 @@ impl BatchScanner {
             // Go's clients declare zstd windows of 8 MiB and LZ4 blocks of 4 MiB.
             classes: [
                 class(2 << 20, 16 << 20),
-                class(WINDOW_BYTES, 16 << 20),
+                class(WINDOW_BYTES, (pool_bytes / 8).min(16 << 20)),
                 class(usize::MAX, 0),
             ],
             max_window_bytes: WINDOW_BYTES.max(pool_bytes / 4),

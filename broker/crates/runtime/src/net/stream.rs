@@ -147,13 +147,6 @@ impl Transport {
         }
     }
 
-    pub(crate) fn unacknowledged_bytes(&self) -> Option<usize> {
-        match self {
-            Self::Real(stream, _) => stream.unacknowledged_bytes(),
-            Self::Simulated(_) => None,
-        }
-    }
-
     pub(crate) fn shutdown(&self) -> io::Result<()> {
         match self {
             Self::Real(stream, _) => stream.shutdown(),

@@ -14,7 +14,7 @@ fn any_port() -> SocketAddr {
     (Ipv4Addr::LOCALHOST, 0).into()
 }
 
-fn on_executor<T: Send + 'static, Fut: Future<Output = T> + 'static>(
+pub(super) fn on_executor<T: Send + 'static, Fut: Future<Output = T> + 'static>(
     test: impl FnOnce() -> Fut + Send + 'static,
 ) -> T {
     launch_for_test(test).join().unwrap()
@@ -32,7 +32,7 @@ async fn read_exactly(connection: &mut Connection, len: usize) -> Vec<u8> {
     bytes.to_vec()
 }
 
-async fn pair() -> (Connection, Connection) {
+pub(super) async fn pair() -> (Connection, Connection) {
     let listener = Listener::bind(any_port()).unwrap();
     let address = listener.local_addr();
     let client = spawn(Connection::connect(address));

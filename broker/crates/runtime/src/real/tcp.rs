@@ -19,6 +19,13 @@ const MAX_PARTS: usize = 1024;
 /// A stream of this executor.
 pub(crate) struct TcpStream(Socket);
 
+/// A socket's memory in the kernel, in bytes.
+pub(crate) struct SocketMemory {
+    /// In both directions.
+    pub(crate) held: usize,
+    pub(crate) receive_limit: usize,
+}
+
 impl TcpStream {
     pub(crate) fn connect(address: SocketAddr) -> LocalBoxFuture<'static, io::Result<Self>> {
         Box::pin(async move { Socket::connect(address).await.map(Self) })
@@ -71,14 +78,55 @@ impl TcpStream {
         })
     }
 
-    /// `SIOCOUTQ` of tcp(7), which has the number of `TIOCOUTQ`.
-    #[expect(unsafe_code, reason = "socket2 lacks this ioctl")]
-    pub(crate) fn unacknowledged_bytes(&self) -> Option<usize> {
-        let mut bytes: libc::c_int = 0;
-        // SAFETY: the descriptor is open, and the kernel writes one `int` to `bytes`.
-        let status =
-            unsafe { libc::ioctl(self.0.as_fd().as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) };
-        usize::try_from(bytes).ok().filter(|_| status == 0)
+    /// `SO_MEMINFO`, whose fields are in sock_diag(7).
+    #[expect(unsafe_code, reason = "socket2 lacks this option")]
+    pub(crate) fn memory(&self) -> io::Result<SocketMemory> {
+        let mut fields = [0_u32; 6];
+        let mut length = size_of_val(&fields) as libc::socklen_t;
+        let (socket, start) = (self.0.as_fd().as_raw_fd(), fields.as_mut_ptr().cast());
+        // SAFETY: the descriptor is open, and the kernel writes at most `length` bytes.
+        if unsafe {
+            libc::getsockopt(
+                socket,
+                libc::SOL_SOCKET,
+                libc::SO_MEMINFO,
+                start,
+                &raw mut length,
+            )
+        } != 0
+        {
+            return Err(io::Error::last_os_error());
+        }
+        let [received, receive_limit, .., queued] = fields.map(|it| it as usize);
+        Ok(SocketMemory {
+            held: received + queued,
+            receive_limit,
+        })
+    }
+
+    /// Makes writes wait while this many bytes are unsent. Bytes in flight do not count.
+    pub(crate) fn limit_unsent(&self, bytes: usize) -> io::Result<()> {
+        self.set_tcp_option(libc::TCP_NOTSENT_LOWAT, bytes)
+    }
+
+    /// `SO_RCVBUF`, which Linux doubles.
+    pub(crate) fn set_receive_buffer(&self, bytes: usize) -> io::Result<()> {
+        self.with_socket(|it| it.set_recv_buffer_size(bytes.min(i32::MAX as usize)))?;
+        // A connected socket would otherwise keep the largest window of its earlier buffer.
+        let granted = self.with_socket(|it| it.recv_buffer_size())?;
+        self.set_tcp_option(libc::TCP_WINDOW_CLAMP, granted)
+    }
+
+    #[expect(unsafe_code, reason = "socket2 lacks TCP_WINDOW_CLAMP")]
+    fn set_tcp_option(&self, option: libc::c_int, bytes: usize) -> io::Result<()> {
+        let value = libc::c_int::try_from(bytes).unwrap_or(libc::c_int::MAX);
+        let (socket, start) = (self.0.as_fd().as_raw_fd(), (&raw const value).cast());
+        let length = size_of_val(&value) as libc::socklen_t;
+        // SAFETY: the descriptor is open, and the kernel reads one `int`.
+        match unsafe { libc::setsockopt(socket, libc::IPPROTO_TCP, option, start, length) } {
+            0 => Ok(()),
+            _ => Err(io::Error::last_os_error()),
+        }
     }
 
     pub(crate) fn with_socket<T>(&self, call: impl FnOnce(SockRef<'_>) -> T) -> T {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use corelog_authentication::Verifier;
 use corelog_collections::DynSort;
-use corelog_config::BrokerConfig;
+use corelog_config::{BrokerConfig, MemoryAccount};
 use corelog_controller::LocalNode;
 use corelog_listener::AuditFile;
 use corelog_listener::kafka::Nodes;
@@ -166,6 +166,7 @@ impl NodeParts {
                 kafka_nodes: Arc::clone(&kafka_nodes),
                 quota_buckets: Arc::clone(&quota_buckets),
                 remote_store: Arc::clone(&remote_store),
+                memory_account: None,
                 audit_file: None,
                 exposure: None,
                 verifier: Arc::default(),
@@ -249,6 +250,13 @@ impl AssembledNode {
         self.metadata.start.initial_users = verifier.initial_users().cloned();
         for shard in &mut self.shards {
             shard.verifier = Arc::clone(verifier);
+        }
+    }
+
+    /// Without this, the shards leave their sockets' buffers as they are.
+    pub(super) fn use_memory_account(&mut self, account: &MemoryAccount) {
+        for shard in &mut self.shards {
+            shard.memory_account = Some(account.clone());
         }
     }
 

@@ -8,20 +8,19 @@
 //! `/health`. Segments get a quarter of the rest, and clients the remainder. Excess connections are
 //! rejected, so they never starve the log.
 //!
-//! **Memory.** Exceeding the container's or machine's memory gets the process killed. The shards
-//! get what is left after the rest of the process and a reserve for the kernel. Unless
-//! `shard.memory.bytes` is set, their caches may also take memory that is spare at the time.
+//! **Memory.** Exceeding the container's or machine's memory gets the process killed. The
+//! [`MemoryAccount`] divides it, and this module applies the result.
 //!
 //! **Cores.** With `cores=all`, the shard count is capped by the CPU quota, the file descriptors
 //! and the memory.
 
-use corelog_config::{BrokerConfig, ByteSize, Cores, CoresError};
+use corelog_config::{BrokerConfig, ByteSize, Cores, CoresError, MemoryAccount};
 use corelog_listener::kafka::Nodes;
 use corelog_listener::{FileBudget, ListenerOptions, max_pending_rejections};
 use corelog_log::{LogOptions, ShardLog};
 use corelog_runtime::{
-    ResourceLimits, SpareMemory, available_cpus, open_descriptors, raise_open_files_limit,
-    use_small_pages,
+    ResourceLimits, SocketBufferOptions, SocketBuffers, SpareMemory, Task, available_cpus,
+    open_descriptors, raise_open_files_limit, release_freed_memory_above, use_small_pages,
 };
 
 use crate::http::max_http_connections;
@@ -42,31 +41,9 @@ const DEFAULT_OPEN_FILES_LIMIT: u64 = 1024;
 /// The fewest client connections worth starting for.
 const CONNECTIONS_MIN: usize = 16;
 
-/// The fraction of memory left for kernel sockets and rings, and for freed memory that the
-/// allocator retains.
-const KERNEL_MEMORY_DIVISOR: u64 = 4;
-/// The fraction of memory for idle connections.
-const CONNECTION_MEMORY_DIVISOR: u64 = 8;
-/// Memory per idle connection, including the kernel's.
-const CONNECTION_BYTES: u64 = 16 << 10;
-/// The process's overhead, excluding shards.
-const PROCESS_BYTES: u64 = 32 << 20;
-/// A shard's overhead beyond `shard.memory.bytes` and `shard.io.memory.bytes`: journal groups,
-/// indexes, producer state.
-const SHARD_BYTES: u64 = 24 << 20;
-/// Caps the I/O fraction of a shard's memory.
-const IO_MEMORY_DIVISOR: u64 = 8;
-/// Caches may grow until the broker has this fraction of the memory.
-const CACHE_MEMORY_DIVISOR: u64 = 2;
 /// The fraction of spare memory that the caches take before they measure again. Other brokers on the
 /// machine see the same spare memory.
 const SPARE_MEMORY_DIVISOR: i64 = 4;
-/// The floor when `shard.memory.bytes` is lowered to fit.
-const SHARD_MEMORY_MIN: ByteSize = ByteSize::mib(16);
-
-/// Huge pages are disabled below this much memory per shard: with small records they add 50 %
-/// overhead.
-const HUGE_PAGES_MEMORY_MIN: u64 = 320 << 20;
 
 /// The resources available to the process.
 #[derive(Clone, Debug)]
@@ -84,8 +61,7 @@ pub(super) struct Resources {
     /// The core that each shard is pinned to, if any.
     pub(super) cpus: Vec<Option<usize>>,
     pub(super) files: Files,
-    /// The most that each shard may cache beyond `shard.memory.bytes`.
-    pub(super) cache_extension: usize,
+    pub(super) memory: MemoryAccount,
 }
 
 /// The file descriptor budget.
@@ -143,8 +119,8 @@ impl Resources {
     pub(super) fn for_this_machine(config: &mut BrokerConfig) -> Result<Self, ResourceError> {
         let machine = Machine::this();
         let resources = Self::of(&machine, config)?;
-        let of_a_shard = machine.resource_limits.memory / resources.cpus.len() as u64;
-        if of_a_shard < HUGE_PAGES_MEMORY_MIN
+        release_freed_memory_above(resources.memory.release_threshold());
+        if !resources.memory.uses_huge_pages()
             && let Err(error) = use_small_pages()
         {
             tracing::warn!(%error, "memory is low, but transparent huge pages cannot be disabled");
@@ -157,14 +133,20 @@ impl Resources {
         let is_open = config.cores == Cores::All;
         let quota = machine.resource_limits.cpus.filter(|_| is_open);
         let mut shards = cores.len().min(quota.unwrap_or(usize::MAX)).max(1);
-        let (files, memory) = loop {
-            let files = Files::allocate(machine, config, shards);
-            match files.and_then(|files| Ok((files, shard_memory(machine, config, shards)?))) {
-                Ok(shares) => break shares,
-                Err(_) if is_open && shards > 1 => shards -= 1,
-                Err(error) => return Err(error),
-            }
-        };
+        while is_open && shards > 1 && Files::allocate(machine, config, shards).is_err() {
+            shards -= 1;
+        }
+        let memory = MemoryAccount::new(config, machine.resource_limits.memory, shards);
+        let shards = memory.shards();
+        let files = Files::allocate(machine, config, shards)?;
+        if let Some(shortage) = memory.shortage() {
+            return Err(ResourceError::Memory {
+                shards,
+                because: shortage.because,
+                needed: shortage.needed_mib,
+                allowed: memory.limit() >> 20,
+            });
+        }
         // With fewer shards than cores, let the kernel pick idle ones unless they are named: brokers
         // in other containers cannot be seen from here, and would all choose the same.
         let is_pinned = matches!(config.cores, Cores::List(_)) || shards == machine.cpus.len();
@@ -177,13 +159,18 @@ impl Resources {
             );
         }
         files.warn_if_capped(config);
-        let cache_extension = cache_extension(machine, config, shards, memory);
-        fit_memory(machine, config, memory);
+        if config.is_broker() {
+            tracing::info!("{memory}");
+            for (what, remedy) in memory.warnings(config) {
+                tracing::warn!("{what} {remedy}");
+            }
+        }
+        memory.apply(config);
         let cpu = |shard: usize| is_pinned.then(|| cores[shard]);
         Ok(Self {
             cpus: (0..shards).map(cpu).collect(),
             files,
-            cache_extension,
+            memory,
         })
     }
 }
@@ -271,75 +258,6 @@ impl Files {
     }
 }
 
-/// Computes `shard.memory.bytes` for the given shard count.
-fn shard_memory(
-    machine: &Machine,
-    config: &BrokerConfig,
-    shards: usize,
-) -> Result<ByteSize, ResourceError> {
-    let allowed = machine.resource_limits.memory;
-    let others = PROCESS_BYTES + shards as u64 * SHARD_BYTES;
-    let rejected = |setting: Option<(&str, ByteSize)>, needed: u64| ResourceError::Memory {
-        shards,
-        because: setting.map_or(String::new(), |(name, value)| {
-            format!(" with {name} = {value}")
-        }),
-        needed: needed.div_ceil(1 << 20),
-        allowed: allowed >> 20,
-    };
-    if config.is_chosen("shard.memory.bytes") {
-        let memory = config.shard_memory_bytes;
-        let needed = others + shards as u64 * memory.get();
-        if needed > allowed {
-            return Err(rejected(Some(("shard.memory.bytes", memory)), needed));
-        }
-        return Ok(memory);
-    }
-    let of_each = |allowed: u64| {
-        let usable =
-            allowed - allowed / KERNEL_MEMORY_DIVISOR - allowed / CONNECTION_MEMORY_DIVISOR;
-        let each = usable.saturating_sub(others) / shards as u64;
-        // Memory for I/O comes on top.
-        (each - each / IO_MEMORY_DIVISOR) >> 20 << 20
-    };
-    let needed_for = |each: u64| {
-        let mut needed = others + shards as u64 * each;
-        while of_each(needed) < each {
-            needed += 1 << 20;
-        }
-        needed
-    };
-    // One request may use at most half of a shard's memory.
-    let message = config.topic_defaults.max_message_bytes;
-    let request = match config.is_chosen("socket.request.max.bytes") {
-        true => ("socket.request.max.bytes", config.socket_request_max_bytes),
-        false => ("message.max.bytes", message),
-    };
-    let least = SHARD_MEMORY_MIN.get();
-    let of_request = 2 * request.1.get();
-    let each = of_each(allowed);
-    if each < least.max(of_request) {
-        let setting = (of_request > least).then_some(request);
-        return Err(rejected(setting, needed_for(least.max(of_request))));
-    }
-    Ok(ByteSize::bytes(each).min(config.shard_memory_bytes))
-}
-
-/// The most that each shard may cache beyond its `memory`.
-fn cache_extension(
-    machine: &Machine,
-    config: &BrokerConfig,
-    shards: usize,
-    memory: ByteSize,
-) -> usize {
-    if config.is_chosen("shard.memory.bytes") {
-        return 0;
-    }
-    let allowed = machine.resource_limits.memory / CACHE_MEMORY_DIVISOR;
-    let each = allowed.saturating_sub(PROCESS_BYTES) / shards as u64;
-    usize::try_from(each.saturating_sub(SHARD_BYTES + memory.get())).unwrap_or(usize::MAX)
-}
-
 /// Lets the cache of one of `shards` take up to `max_bytes` of this machine's spare memory.
 pub(super) fn extend_cache(log: &ShardLog, max_bytes: usize, shards: u16) {
     let spare = SpareMemory::of_this_process();
@@ -350,30 +268,25 @@ pub(super) fn extend_cache(log: &ShardLog, max_bytes: usize, shards: u16) {
     });
 }
 
-/// Lowers defaults to fit the shards' memory.
-fn fit_memory(machine: &Machine, config: &mut BrokerConfig, memory: ByteSize) {
-    let allowed = machine.resource_limits.memory;
-    if memory < config.shard_memory_bytes {
-        tracing::info!(
-            "shard.memory.bytes is {memory} and not {}, because there are {} MiB of memory",
-            config.shard_memory_bytes,
-            allowed >> 20
-        );
-        config.shard_memory_bytes = memory;
-    }
-    if !config.is_chosen("shard.io.memory.bytes") {
-        let part = ByteSize::mib((memory.get() / IO_MEMORY_DIVISOR) >> 20);
-        config.shard_io_memory_bytes = config.shard_io_memory_bytes.min(part);
-    }
-    if !config.is_chosen("socket.request.max.bytes") {
-        let half = ByteSize::bytes(memory.get() / 2);
-        config.socket_request_max_bytes = config.socket_request_max_bytes.min(half);
-    }
-    if !config.is_chosen("max.connections") {
-        let connections = allowed / CONNECTION_MEMORY_DIVISOR / CONNECTION_BYTES;
-        let connections = usize::try_from(connections).unwrap_or(usize::MAX);
-        config.max_connections = config.max_connections.min(connections.max(1));
-    }
+/// Sizes the buffers of this shard's sockets, until the task is dropped.
+pub(super) fn size_socket_buffers(config: &BrokerConfig, account: &MemoryAccount) -> Task<()> {
+    let needs_budget = account.connection_bytes() < SocketBuffers::kernel_limit();
+    // Java refuses a size of 0, and Linux would make it 2 KiB.
+    let size = |setting: Option<ByteSize>| setting.map(ByteSize::as_usize).filter(|it| *it > 0);
+    let options = |send, receive, budget: u64| SocketBufferOptions {
+        send_bytes: size(send),
+        receive_bytes: size(receive),
+        budget: needs_budget.then_some(budget as usize),
+    };
+    let (clients, peers) = account.socket_budgets();
+    SocketBuffers::start(
+        options(
+            config.socket_send_buffer_bytes,
+            config.socket_receive_buffer_bytes,
+            clients,
+        ),
+        options(None, config.replica_socket_receive_buffer_bytes, peers),
+    )
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_authentication::Verifier;
-use corelog_config::BrokerConfig;
+use corelog_config::{BrokerConfig, MemoryAccount};
 use corelog_controller::MetadataError;
 use corelog_coordinator::group::coordinator::CoordinatorConfig;
 use corelog_listener::kafka::{KafkaListener, Nodes};
@@ -42,12 +42,10 @@ use super::disk_limits;
 use super::exposure::Exposure;
 use super::initial_users::create_initial_users;
 use super::recovery_time::max_unsynced_bytes;
-use super::resources::{Files, extend_cache};
+use super::resources::{Files, extend_cache, size_socket_buffers};
 
 /// The fraction of a shard's memory that fetches may hold.
 const FETCH_MEMORY_DIVISOR: usize = 4;
-/// Indexes of closed segments may use this fraction on top of a shard's memory.
-const INDEX_MEMORY_DIVISOR: usize = 16;
 
 pub struct ShardSetup {
     pub(super) id: ShardId,
@@ -56,6 +54,7 @@ pub struct ShardSetup {
     pub(super) incarnation: Incarnation,
     pub(super) files: Files,
     pub(super) cache_extension: usize,
+    pub(super) memory_account: Option<MemoryAccount>,
     pub(super) data_dir: PathBuf,
     pub(super) mesh: MeshPort<ShardMessage>,
     /// Incoming peer connections.
@@ -158,6 +157,7 @@ async fn run_unboxed(
         incarnation,
         files,
         cache_extension,
+        memory_account,
         data_dir,
         mesh,
         arrivals,
@@ -177,6 +177,7 @@ async fn run_unboxed(
         flushed,
         restart,
     } = setup;
+    let _sizing = memory_account.map(|it| size_socket_buffers(&config, &it));
     let mut options = ListenerOptions::from(&*config);
     options.tls = tls.ports;
     options.certificate_reloads = tls.reloads;
@@ -485,7 +486,6 @@ async fn serve_clients(
 /// The log cleaner's memory is divided evenly among the shards. Its I/O limit is shared.
 fn log_options(config: &BrokerConfig, shards: u16, open_files: usize) -> LogOptions {
     let shards = u64::from(shards.max(1));
-    let others = LogOptions::default();
     LogOptions {
         compaction: CompactionOptions {
             map_bytes: config.log_cleaner_dedupe_buffer_size.as_usize() / shards as usize,
@@ -508,9 +508,7 @@ fn log_options(config: &BrokerConfig, shards: u16, open_files: usize) -> LogOpti
             .map(|limit| limit.get()),
         bypass_bytes: config.journal_bypass_bytes.get(),
         lent_bytes: config.shard_memory_bytes.as_usize() / FETCH_MEMORY_DIVISOR,
-        index_bytes: others
-            .index_bytes
-            .min(config.shard_memory_bytes.as_usize() / INDEX_MEMORY_DIVISOR),
-        ..others
+        index_bytes: MemoryAccount::index_bytes(config.shard_memory_bytes.get()) as usize,
+        ..LogOptions::default()
     }
 }

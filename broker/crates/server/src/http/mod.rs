@@ -157,7 +157,14 @@ async fn metrics_text(snapshots: &StatsCollector) -> String {
     )
     .await;
     let revision = revision_of(snapshots.version);
-    encode_with_cluster(page, cluster, snapshots.ports(), lags, revision)
+    encode_with_cluster(
+        page,
+        cluster,
+        snapshots.ports(),
+        snapshots.memory(),
+        lags,
+        revision,
+    )
 }
 
 async fn health(State(snapshots): State<Arc<StatsCollector>>) -> impl IntoResponse {

@@ -7,7 +7,7 @@ use corelog_protocol::ShardId;
 use corelog_runtime::Progress;
 use corelog_runtime::remote::ReplyReceiver;
 use corelog_telemetry::metrics::{
-    ClusterSnapshot, FollowerLags, Page, PortStats, ShardSnapshot, ShardStats, Times,
+    ClusterSnapshot, FollowerLags, MemoryStats, Page, PortStats, ShardSnapshot, ShardStats, Times,
 };
 use corelog_telemetry::{Trouble, TroubleKind};
 use futures_util::future::{join, join_all};
@@ -30,6 +30,10 @@ pub(crate) trait StatsSource: Send + Sync + 'static {
     fn cluster(&self) -> Option<ReplyReceiver<ClusterSnapshot>>;
 
     fn ports(&self) -> Option<PortStats> {
+        None
+    }
+
+    fn memory(&self) -> Option<MemoryStats> {
         None
     }
 
@@ -133,6 +137,10 @@ impl StatsCollector {
     }
 
     /// `None` during startup, when the ACL mode is not known.
+    pub(super) fn memory(&self) -> Option<MemoryStats> {
+        self.ask.memory()
+    }
+
     pub(super) fn ports(&self) -> Option<PortStats> {
         self.ask.ports().filter(|_| self.start.is_over())
     }

@@ -321,7 +321,7 @@ mod tests {
                 series_max: 100,
                 ..Page::default()
             };
-            let text = encode_with_cluster(page, None, None, FollowerLags::default(), "");
+            let text = encode_with_cluster(page, None, None, None, FollowerLags::default(), "");
             assert!(text.contains(&format!("group=\"{label}\",")), "{text}");
         }
     }

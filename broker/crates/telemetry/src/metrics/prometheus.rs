@@ -14,8 +14,8 @@ use prometheus_client::registry::Registry;
 use super::named_series::NamedSeries;
 use super::shard_metrics::LabeledSnapshot;
 use super::{
-    ClusterSnapshot, FollowerLags, HistogramSnapshot, PortStats, RequestKind, ShardSnapshot,
-    ShardStats,
+    ClusterSnapshot, FollowerLags, HistogramSnapshot, MemoryStats, PortStats, RequestKind,
+    ShardSnapshot, ShardStats,
 };
 
 const PREFIX: &str = "corelog";
@@ -46,6 +46,7 @@ pub fn encode_with_cluster(
     page: Page,
     cluster: Option<ClusterSnapshot>,
     ports: Option<PortStats>,
+    memory: Option<MemoryStats>,
     lags: FollowerLags,
     revision: &'static str,
 ) -> String {
@@ -55,6 +56,9 @@ pub fn encode_with_cluster(
     }
     if let Some(ports) = ports {
         registry.register_collector(Box::new(ports));
+    }
+    if let Some(memory) = memory {
+        registry.register_collector(Box::new(memory));
     }
     registry.register_collector(Box::new(lags));
     registry.register_collector(Box::new(Process {
@@ -302,7 +306,14 @@ mod tests {
             silent: vec![ShardId::new(2)],
             ..Page::default()
         };
-        let text = encode_with_cluster(page, None, None, FollowerLags::default(), "debug build");
+        let text = encode_with_cluster(
+            page,
+            None,
+            None,
+            None,
+            FollowerLags::default(),
+            "debug build",
+        );
 
         for line in [
             "corelog_uptime_seconds 90.0",

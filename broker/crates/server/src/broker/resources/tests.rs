@@ -152,10 +152,9 @@ fn a_small_container_lowers_what_nobody_set() {
     let shares = Resources::of(&with_memory(2, GIB / 4), &mut config).unwrap();
     assert_eq!(shares.cpus.len(), 2);
     config.validate().unwrap();
-    let shards = 2 * (config.shard_memory_bytes.get() + config.shard_io_memory_bytes.get());
-    let connections = config.max_connections as u64 * CONNECTION_BYTES;
-    let all = PROCESS_BYTES + 2 * SHARD_BYTES + shards + connections;
-    assert!(all <= GIB / 4 * 3 + GIB / 32, "{all}");
+    let buffers = 2 * config.shard_memory_bytes.get() + config.remote_log_memory_bytes.get();
+    assert!(buffers <= GIB / 8, "{buffers}");
+    assert_eq!(config.max_connections, 2048);
 }
 
 #[test]
@@ -197,16 +196,4 @@ fn the_memory_that_a_rejection_names_is_enough() {
             Resources::of(&with_memory(8, needed << 20), &mut config).unwrap();
         }
     }
-}
-
-#[test]
-fn caches_may_grow_to_half_of_the_memory_unless_somebody_set_the_shards() {
-    let extension = |memory, settings: &[_]| {
-        let resources = Resources::of(&with_memory(4, memory), &mut set(settings));
-        resources.unwrap().cache_extension as u64
-    };
-    let shard = extension(64 * GIB, &[]) + GIB / 4 + SHARD_BYTES;
-    assert_eq!(PROCESS_BYTES + 4 * shard, 32 * GIB);
-    assert_eq!(extension(GIB, &[]), 0);
-    assert_eq!(extension(64 * GIB, &[("shard.memory.bytes", "256 MiB")]), 0);
 }

@@ -1,0 +1,76 @@
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use super::*;
+use crate::ConfigLayers;
+
+fn set(settings: &[(&str, &str)]) -> BrokerConfig {
+    let mut layers = ConfigLayers::new();
+    for (key, value) in settings {
+        layers.flag(key, value).unwrap();
+    }
+    layers.build().unwrap()
+}
+
+#[test]
+fn the_defaults_fit_every_limit_from_128_mib() {
+    for limit in [128, 200, 256, 320, 640, 1024, 3000, 1 << 20] {
+        for cores in [1, 2, 7, 32] {
+            let mut config = BrokerConfig::default();
+            let account = MemoryAccount::new(&config, limit * MIB, cores);
+            let sum: u64 = account.parts().iter().map(|(_, bytes)| bytes).sum();
+            assert_eq!(sum, account.total());
+            assert!(sum <= limit * MIB, "{account}");
+            assert_eq!(account.shortage(), None);
+            assert_eq!(account.warnings(&config), []);
+            account.apply(&mut config);
+            config.validate().unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_gib_for_each_core_changes_no_default() {
+    for cores in [3, 8, 96] {
+        let mut config = BrokerConfig::default();
+        let account = MemoryAccount::new(&config, (cores as u64) << 30, cores);
+        account.apply(&mut config);
+        assert_eq!(config, BrokerConfig::default());
+        assert_eq!(account.shards(), cores);
+        assert!(account.uses_huge_pages());
+    }
+}
+
+#[test]
+fn a_setting_that_does_not_fit_is_kept_and_named() {
+    for (name, value) in [
+        ("shard.memory.bytes", "200 MiB"),
+        ("remote.log.memory.bytes", "1 GiB"),
+        ("shard.producers.max", "1000000"),
+        ("socket.request.max.bytes", "80 MiB"),
+        ("max.connections", "20000"),
+        ("socket.send.buffer.bytes", "4 MiB"),
+        ("socket.receive.buffer.bytes", "4 MiB"),
+    ] {
+        let config = set(&[("cores", "2"), (name, value)]);
+        let account = MemoryAccount::new(&config, 512 * MIB, 2);
+        assert_eq!(account.shortage(), None);
+        let warnings = account.warnings(&config);
+        assert!(
+            matches!(&warnings[..], [(_, remedy)] if remedy.contains(name)),
+            "{name}: {warnings:?}"
+        );
+        let (mut fitted, key) = (config.clone(), BrokerConfig::key(name).unwrap());
+        account.apply(&mut fitted);
+        assert_eq!(key.get(&fitted), key.get(&config));
+    }
+}
+
+#[test]
+fn caches_may_grow_to_half_of_the_memory_unless_somebody_set_the_shards() {
+    let account = |limit, settings: &[_]| MemoryAccount::new(&set(settings), limit, 4);
+    let large = account(64 << 30, &[]);
+    assert_eq!(large.required() + 4 * large.cache_extension(), 32 << 30);
+    assert_eq!(account(256 * MIB, &[]).cache_extension(), 0);
+    let explicit = [("shard.memory.bytes", "256 MiB")];
+    assert_eq!(account(64 << 30, &explicit).cache_extension(), 0);
+}
