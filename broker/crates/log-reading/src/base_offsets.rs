@@ -160,7 +160,7 @@ impl DiskRead<'_> {
         let end = headers_end.min(piece.bytes.end);
         if let Some(ahead) = &mut ahead {
             let length = end.saturating_sub(ahead.position);
-            ahead.gather(length as usize).await;
+            ahead.gather(span, length as usize).await;
         }
         let mut headers = HeaderReader {
             log: self.log,

@@ -4,16 +4,17 @@ use std::rc::Rc;
 
 use corelog_log_core::ReadError;
 use corelog_log_core::partition::{
-    BatchPlace, Bounds, LogState, OffsetCheck, SegmentRead, ValidBatches,
+    BatchPlace, Bounds, LogState, ReadPurpose, SegmentRead, ValidBatches,
 };
 use corelog_log_core::reading::{BatchPrefix, PEEK_BYTES, check_in_range};
 use corelog_protocol::Offset;
 use corelog_protocol::record::{BATCH_HEADER_BYTES, CRC_COVERS_FROM};
-use corelog_runtime::BLOCK;
+use corelog_runtime::{BLOCK, yield_now};
 
 use super::DiskRead;
-use super::read_ahead::{BufferChain, Demand, LogEnd, ReadAhead};
-use super::search::{BatchPosition, SEARCH_BYTES};
+use super::buffer_chain::BufferChain;
+use super::read_ahead::{Demand, LogEnd, ReadAhead};
+use super::search::BatchPosition;
 use super::span::SegmentSpan;
 
 impl DiskRead<'_> {
@@ -21,11 +22,10 @@ impl DiskRead<'_> {
         &self,
         bounds: &Bounds,
         window: usize,
-        check: OffsetCheck,
     ) -> Result<SegmentRead, ReadError> {
         let mut span = self.span_of(bounds.from);
         while let Some(at) = span {
-            match self.read_span(&at, bounds, window, check).await {
+            match self.read_span(&at, bounds, window).await {
                 // The segment was replaced before its file was opened. Retry with its replacement.
                 Err(error) if at.segment.is_retired() => {
                     span = self.span_of(bounds.from);
@@ -42,7 +42,15 @@ impl DiskRead<'_> {
                 {
                     span = self.span_of(bounds.from);
                 }
-                found => return found.inspect_err(|error| self.log.report_corruption(error)),
+                Err(error) => {
+                    if error.is_corruption() {
+                        // The next read may bring other bytes.
+                        at.segment.forget_ranges();
+                    }
+                    self.log.report_corruption(&error);
+                    return Err(error);
+                }
+                found => return found,
             }
         }
         Ok(SegmentRead::Nothing)
@@ -53,12 +61,8 @@ impl DiskRead<'_> {
         span: &SegmentSpan,
         bounds: &Bounds,
         window: usize,
-        check: OffsetCheck,
     ) -> Result<SegmentRead, ReadError> {
-        // A reader that holds memory must not wait for more, or readers could deadlock.
-        let has_memory = |length: usize| {
-            bounds.may_wait || self.log.resources.memory.try_charge_read(length).is_some()
-        };
+        let resources = &self.log.resources;
         let base = span.segment.base_offset();
         if bounds.from < base {
             // The log start offset may have advanced. Deleted offsets must not be skipped as a gap.
@@ -68,8 +72,7 @@ impl DiskRead<'_> {
         checked.map_err(|reason| span.corrupt(0, &reason))?;
         let mut ahead = match self.read_aheads.take(bounds.from, &span.segment) {
             Some(ahead) => ahead,
-            None if !has_memory(SEARCH_BYTES) => return Ok(SegmentRead::Nothing),
-            None => match self.find_batch(span, bounds.from, check).await? {
+            None => match self.find_batch(span, bounds.from).await? {
                 Some(at) => ReadAhead::begin(bounds.from, &span.segment, at.position, at.follows),
                 None => return self.behind(span, bounds.from),
             },
@@ -87,72 +90,54 @@ impl DiskRead<'_> {
         let demand = |taken: usize| Demand {
             bytes: bounds.max_bytes.saturating_sub(taken),
             window: self.log.read_sizes.window(window),
-            end: self.uncached_end(span),
+            end: match self.purpose {
+                // Its ranges end with this call.
+                ReadPurpose::Repair => position,
+                _ => self.uncached_end(span),
+            },
         };
         let window = window.min(bounds.max_bytes.max(BLOCK));
-        ahead.start(&self.log.resources, &span.segment, demand(0));
-        ahead.gather(window).await;
+        ahead.start(resources, span, demand(0));
+        ahead.gather(span, window).await;
+        let budget = resources.memory.reads.budget();
         if ahead.here.len() < PEEK_BYTES {
-            ahead.forget();
             let length = match bounds.is_first {
-                true => self
-                    .log
-                    .read_sizes
-                    .window(window)
-                    .min(self.log.resources.memory.reads.budget()),
+                true => self.log.read_sizes.window(window).min(budget),
                 false => window,
             };
-            if !has_memory(length) {
+            if !ahead.fill(resources, span, length, bounds).await? {
                 return Ok(SegmentRead::Nothing);
             }
-            let read = span.read_with_deadline(
-                &self.log.resources,
-                position,
-                length,
-                bounds.memory_deadline,
-            );
-            let Some(read) = read.await? else {
-                return Ok(SegmentRead::Nothing);
-            };
-            ahead.here.push(read);
         }
         let first = first_batch(&ahead.here, span, position, bounds.from)?;
         let size = first.size;
         if bounds.is_first || size <= bounds.max_bytes {
-            ahead.gather(size).await;
-            if ahead.here.len() < size {
-                // Read the whole batch, which exceeds the window or the read-ahead. Release the
-                // partial read first, so as not to wait while holding memory.
-                ahead.forget();
-                if !has_memory(size) {
-                    return Ok(SegmentRead::Nothing);
-                }
-                let read = span.read_with_deadline(
-                    &self.log.resources,
-                    position,
-                    size,
-                    bounds.memory_deadline,
-                );
-                let Some(read) = read.await? else {
-                    return Ok(SegmentRead::Nothing);
-                };
-                ahead.here.push(read);
+            if size > budget {
+                return Err(Box::pin(span.too_large(resources, position, size)).await);
+            }
+            ahead.gather(span, size).await;
+            if ahead.here.len() < size
+                && !ahead
+                    .fill(resources, span, size.max(window), bounds)
+                    .await?
+            {
+                return Ok(SegmentRead::Nothing);
             }
             if first.base_offset != ahead.follows.get() {
                 // Boxed: only compacted logs get here, and it would enlarge every read's future.
                 Box::pin(self.check_after_gap(span, &ahead, &first, bounds.from)).await?;
             }
         }
-        let mut valid = valid_batches(&self.log.state(), span, &ahead, bounds)?;
+        let mut valid = valid_batches(&self.log.state(), span, &ahead, bounds, self.purpose)?;
         let may_have_gaps = ahead.follows < self.log.state().gaps().end;
-        if may_have_gaps && check == OffsetCheck::Checksums {
+        if may_have_gaps && self.purpose != ReadPurpose::Repair {
             let max_bytes = Box::pin(self.confirmed_bytes(span, &mut ahead, valid.bytes)).await?;
             if max_bytes < valid.bytes {
                 let confirmed = Bounds {
                     max_bytes,
                     ..*bounds
                 };
-                valid = valid_batches(&self.log.state(), span, &ahead, &confirmed)?;
+                valid = valid_batches(&self.log.state(), span, &ahead, &confirmed, self.purpose)?;
             }
         }
         let bytes = valid.bytes;
@@ -161,9 +146,14 @@ impl DiskRead<'_> {
             self.read_ahead(span, ahead, (bounds.from, 0), demand(bounds.max_bytes));
             return Ok(SegmentRead::Nothing);
         }
+        ahead.here.mark_verified(position..position + bytes as u64);
         let pieces = ahead.here.split_to(bytes);
         self.log.read_sizes.note_batch(size);
         self.read_ahead(span, ahead, (valid.next_offset, bytes), demand(bytes));
+        if self.purpose == ReadPurpose::Broker && valid.cached_bytes > 0 {
+            // A scan of a cached log would never wait.
+            yield_now().await;
+        }
         Ok(SegmentRead::Batches(pieces, valid))
     }
 
@@ -279,6 +269,11 @@ impl DiskRead<'_> {
         let next_segment = state.next_segment_base(segment.base_offset());
         Some(SegmentSpan {
             is_whole: end == segment.size(),
+            ranges: match self.purpose {
+                ReadPurpose::Repair => Rc::default(),
+                _ => segment.ranges(),
+            },
+            keeps_ranges: self.purpose == ReadPurpose::Consumer,
             segment,
             end,
             next_segment: next_segment.unwrap_or(state.log_end()),
@@ -288,7 +283,7 @@ impl DiskRead<'_> {
 
     pub(crate) async fn place_in_file(&self, offset: Offset) -> Result<BatchPlace, ReadError> {
         let span = self.span_of(offset).expect("the offset is in the log");
-        let found = self.find_batch(&span, offset, OffsetCheck::Neighbours);
+        let found = self.find_batch(&span, offset);
         let Some(BatchPosition { position, follows }) = found.await? else {
             return Ok((span.segment.clone(), span.end, offset));
         };
@@ -348,7 +343,7 @@ impl DiskRead<'_> {
         };
         ahead.advance(offset, taken);
         ahead.next_batch_bytes = ahead.here.prefix_at(0).map_or(0, |next| next.size);
-        ahead.refill(&self.log.resources, &span.segment, demand, log_end, budget);
+        ahead.refill(&self.log.resources, span, demand, log_end, budget);
         self.read_aheads.put(ahead, budget);
     }
 
@@ -410,9 +405,11 @@ fn valid_batches(
     span: &SegmentSpan,
     ahead: &ReadAhead,
     bounds: &Bounds,
+    purpose: ReadPurpose,
 ) -> Result<ValidBatches, ReadError> {
     let (found, position) = (&ahead.here, ahead.position);
     let (mut taken, mut next_offset, mut has_empty_batch) = (0, Offset::ZERO, false);
+    let mut cached_bytes = 0;
     while let Some(prefix) = found.prefix_at(taken)
         && (next_offset.get()..span.next_segment.get()).contains(&prefix.base_offset)
     {
@@ -429,9 +426,14 @@ fn valid_batches(
         if !fits || is_in_doubt {
             break;
         }
+        let is_verified = found.is_verified(position + taken as u64..position + end as u64);
+        let crc = match is_verified && purpose == ReadPurpose::Consumer {
+            true => prefix.crc,
+            false => found.crc32c(taken + CRC_COVERS_FROM..end),
+        };
         // Verify before checking `until`: a corrupt last offset would otherwise stall the reader
         // forever.
-        match prefix.verify(found.crc32c(taken + CRC_COVERS_FROM..end), log) {
+        match prefix.verify(crc, log) {
             Ok(()) => {}
             Err(reason) if taken == 0 => return Err(span.corrupt(position, &reason)),
             Err(_) => break,
@@ -439,16 +441,21 @@ fn valid_batches(
         if position == 0 && taken == 0 {
             let checked = span.segment.check_first_crc(prefix.crc);
             checked.map_err(|reason| span.corrupt(0, &reason))?;
+            span.ranges.mark_identified();
         }
         if prefix.last_offset >= bounds.until.min(span.next_segment).get() {
             break;
         }
         taken = end;
+        if is_verified {
+            cached_bytes += prefix.size;
+        }
         has_empty_batch |= prefix.size == BATCH_HEADER_BYTES;
         next_offset = Offset::new(prefix.last_offset + 1);
     }
     Ok(ValidBatches {
         bytes: taken,
+        cached_bytes,
         next_offset,
         has_empty_batch,
     })

@@ -1,10 +1,13 @@
-//! Reads a log's segment files with direct I/O: the search, read-ahead and validation of batches.
+//! Reads a log's segment files with direct I/O, through the shard's cache: the search, read-ahead
+//! and validation of batches.
 //!
 //! A log serves what its tail holds by itself, and calls this crate for the rest, through
 //! [`SegmentReader`]. This crate knows nothing of the journal or of checkpoints.
 
 mod base_offsets;
+mod buffer_chain;
 mod from_segments;
+mod loading;
 mod read_ahead;
 mod read_ahead_budget;
 mod search;
@@ -14,7 +17,7 @@ use std::rc::Rc;
 
 use corelog_log_core::ReadError;
 use corelog_log_core::partition::{
-    BatchPlace, Bounds, OffsetCheck, PartitionLog, SegmentRead, SegmentReader,
+    BatchPlace, Bounds, PartitionLog, ReadPurpose, SegmentRead, SegmentReader,
 };
 use corelog_log_core::resources::Resources;
 use corelog_protocol::Offset;
@@ -52,14 +55,16 @@ struct DiskReader {
 /// What one call of a [`DiskReader`] works with.
 struct DiskRead<'a> {
     log: &'a PartitionLog,
+    purpose: ReadPurpose,
     read_aheads: &'a ReadAheads,
     budget: &'a Rc<ReadAheadBudget>,
 }
 
 impl DiskReader {
-    fn begin<'a>(&'a self, log: &'a PartitionLog) -> DiskRead<'a> {
+    fn begin<'a>(&'a self, log: &'a PartitionLog, purpose: ReadPurpose) -> DiskRead<'a> {
         DiskRead {
             log,
+            purpose,
             read_aheads: &self.read_aheads,
             budget: &self.budget,
         }
@@ -72,17 +77,18 @@ impl SegmentReader for DiskReader {
         log: &'a PartitionLog,
         bounds: &'a Bounds,
         window: usize,
-        check: OffsetCheck,
+        purpose: ReadPurpose,
     ) -> LocalBoxFuture<'a, Result<SegmentRead, ReadError>> {
-        Box::pin(async move { self.begin(log).read_segment(bounds, window, check).await })
+        Box::pin(async move { self.begin(log, purpose).read_segment(bounds, window).await })
     }
 
     fn place_in_file<'a>(
         &'a self,
         log: &'a PartitionLog,
         offset: Offset,
+        purpose: ReadPurpose,
     ) -> LocalBoxFuture<'a, Result<BatchPlace, ReadError>> {
-        Box::pin(async move { self.begin(log).place_in_file(offset).await })
+        Box::pin(async move { self.begin(log, purpose).place_in_file(offset).await })
     }
 
     fn forget_read_aheads(&self) {

@@ -1,27 +1,27 @@
 //! Read-ahead for sequential consumers.
 //!
-//! Reads are contiguous, equally sized and independent of batch boundaries; leftover bytes start
-//! the next result. The depth grows as a consumer keeps reading sequentially, to keep the disk
-//! busy, unless the reader yields to commits.
+//! Reads go to the shard's cache, where all readers of a segment find them. They are contiguous,
+//! equally sized and independent of batch boundaries. The depth grows as a consumer keeps reading
+//! sequentially, to keep the disk busy, unless the reader yields to commits.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
-use std::io;
-use std::ops::Range;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::{Rc, Weak};
 
-use corelog_log_core::partition::{CATCH_UP_FACTOR, read_ahead_step};
-use corelog_log_core::reading::{BatchPrefix, PEEK_BYTES};
+use corelog_log_core::ReadError;
+use corelog_log_core::partition::{Bounds, CATCH_UP_FACTOR, read_ahead_step};
 use corelog_log_core::resources::Resources;
-use corelog_log_core::segments::Segment;
-use corelog_log_scheduler::{IoClass, IoKind};
+use corelog_log_core::segments::{RangeClaim, Segment, SegmentRange};
 use corelog_protocol::Offset;
-use corelog_runtime::{BLOCK, ReadBuffer, Task, spawn_unboxed};
+use corelog_runtime::BLOCK;
 
+use super::buffer_chain::BufferChain;
+use super::loading::{Part, Urgency};
 use super::read_ahead_budget::{ReadAheadBudget, ReadAheadShare};
+use super::span::SegmentSpan;
 
 /// The number of reader positions tracked per partition.
-const READERS: usize = 4;
+const READERS: usize = 8;
 /// The most reads in flight per reader beyond its window, enough for the disk to work in parallel.
 const STEPS: usize = 16;
 /// The same beside commits, for a reader that does not yield to them.
@@ -29,89 +29,6 @@ const STEPS_BESIDE_APPENDS: usize = 3;
 /// Within this many bytes of the log end, a consumer or follower has only just missed the tail. It
 /// must not queue behind readers of old records.
 const NEAR_THE_END: u64 = 8 << 20;
-
-/// Contiguous file bytes in a series of read buffers.
-#[derive(Default)]
-pub(crate) struct BufferChain {
-    buffers: VecDeque<ReadBuffer>,
-    length: usize,
-}
-
-impl BufferChain {
-    pub(crate) fn push(&mut self, buffer: ReadBuffer) {
-        if !buffer.is_empty() {
-            self.length += buffer.len();
-            self.buffers.push_back(buffer);
-        }
-    }
-
-    pub(crate) fn len(&self) -> usize {
-        self.length
-    }
-
-    /// The `N` bytes from `at` on, if they are all there.
-    pub(crate) fn array_at<const N: usize>(&self, mut at: usize) -> Option<[u8; N]> {
-        let mut array = [0; N];
-        let mut filled = 0;
-        for buffer in &self.buffers {
-            if let Some(bytes) = buffer.get(at..) {
-                let taken = bytes.len().min(N - filled);
-                array[filled..filled + taken].copy_from_slice(&bytes[..taken]);
-                filled += taken;
-                if filled == N {
-                    return Some(array);
-                }
-            }
-            at = at.saturating_sub(buffer.len());
-        }
-        None
-    }
-
-    /// The prefix of the batch that begins at `at`.
-    pub(crate) fn prefix_at(&self, at: usize) -> Option<BatchPrefix> {
-        BatchPrefix::read(&self.array_at::<PEEK_BYTES>(at)?)
-    }
-
-    /// The CRC-32C of these bytes, which are all there.
-    pub(crate) fn crc32c(&self, Range { mut start, mut end }: Range<usize>) -> u32 {
-        let mut crc = 0;
-        for buffer in &self.buffers {
-            if let Some(bytes) = buffer.get(start..end.min(buffer.len())) {
-                crc = crc32c::crc32c_append(crc, bytes);
-            }
-            if end <= buffer.len() {
-                break;
-            }
-            (start, end) = (start.saturating_sub(buffer.len()), end - buffer.len());
-        }
-        crc
-    }
-
-    /// Takes the first `bytes` out, uncopied.
-    pub(crate) fn split_to(&mut self, mut bytes: usize) -> Vec<ReadBuffer> {
-        assert!(bytes <= self.length, "no more than there is");
-        self.length -= bytes;
-        let mut taken = Vec::new();
-        while bytes > 0 {
-            let first = self.buffers.pop_front();
-            let first = first.expect("the lengths of the pieces add up to the whole");
-            if first.len() > bytes {
-                taken.push(first.slice(0..bytes));
-                self.buffers.push_front(first.slice(bytes..first.len()));
-                break;
-            }
-            bytes -= first.len();
-            taken.push(first);
-        }
-        taken
-    }
-}
-
-/// A read in progress.
-struct PendingRead {
-    length: usize,
-    task: Task<io::Result<ReadBuffer>>,
-}
 
 /// Where the log of a reader ends.
 #[derive(Clone, Copy)]
@@ -132,7 +49,7 @@ pub(crate) struct Demand {
     pub(crate) end: u64,
 }
 
-/// One reader's position and prefetched data.
+/// One reader's position, and the ranges that it is about to take.
 pub(crate) struct ReadAhead {
     offset: Offset,
     /// The segment that `position` refers to. It may have been replaced since.
@@ -142,9 +59,11 @@ pub(crate) struct ReadAhead {
     pub(crate) follows: Offset,
     /// The size of the batch at `position`, or 0 if it is unknown.
     pub(crate) next_batch_bytes: usize,
-    /// The completed reads, starting at `position`.
+    /// What the read in progress has gathered from `position` on. Empty between reads.
     pub(crate) here: BufferChain,
-    coming: VecDeque<PendingRead>,
+    /// By the ends of their ranges.
+    claims: BTreeMap<u64, RangeClaim>,
+    urgency: Urgency,
     /// How far to read beyond the demand. Grows with sequential reads.
     wanted: usize,
     /// The reader's offset and the log end offset when read-ahead began.
@@ -166,30 +85,73 @@ impl ReadAhead {
             follows,
             next_batch_bytes: 0,
             here: BufferChain::default(),
-            coming: VecDeque::new(),
+            claims: BTreeMap::new(),
+            urgency: Urgency::Ahead,
             wanted: 0,
             began: None,
         }
     }
 
-    /// Waits for reads in flight until `length` bytes are buffered. Stops early if none is left or
-    /// one failed; the caller's own read then reports the error.
-    pub(crate) async fn gather(&mut self, length: usize) {
+    /// Takes cached ranges, and waits for those in flight, until `length` bytes are here. Stops
+    /// early at one that is missing or has failed.
+    pub(crate) async fn gather(&mut self, span: &SegmentSpan, length: usize) {
         while self.here.len() < length
-            && let Some(next) = self.coming.pop_front()
+            && self.gathered_end() < span.end
+            && let Ok(range) = span.ranges.at(self.gathered_end())
         {
-            let buffer = next.task.await.ok();
-            if buffer.as_ref().map_or(0, |read| read.len()) < next.length {
-                self.coming.clear();
+            if !self.take(span, &range).await {
+                return;
             }
-            buffer.into_iter().for_each(|read| self.here.push(read));
         }
     }
 
-    /// Discards the prefetched data.
-    pub(crate) fn forget(&mut self) {
-        self.here = BufferChain::default();
-        self.coming.clear();
+    /// Like [`ReadAhead::gather`], but reads what is missing. Returns false if there is no memory.
+    pub(crate) async fn fill(
+        &mut self,
+        resources: &Rc<Resources>,
+        span: &SegmentSpan,
+        length: usize,
+        bounds: &Bounds,
+    ) -> Result<bool, ReadError> {
+        let end = span.end.min(self.position + length as u64);
+        while self.gathered_end() < end {
+            // So as not to wait while holding memory.
+            self.here = BufferChain::default();
+            let Some(ranges) = span.load(resources, self.position..end, bounds).await else {
+                return Ok(false);
+            };
+            ranges.iter().for_each(|range| self.claim(span, range));
+            for range in ranges {
+                if !self.take(span, &range).await {
+                    match range.take_error() {
+                        Some(error) => return Err(error),
+                        None => break,
+                    }
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    fn gathered_end(&self) -> u64 {
+        self.position + self.here.len() as u64
+    }
+
+    /// Appends the range that continues what is here. Returns false if its read fails.
+    async fn take(&mut self, span: &SegmentSpan, range: &Rc<SegmentRange>) -> bool {
+        self.claim(span, range);
+        range.wait_for_read().await;
+        self.here.push_range(range, self.gathered_end()..span.end)
+    }
+
+    fn claim(&mut self, span: &SegmentSpan, range: &Rc<SegmentRange>) {
+        let earlier = self
+            .claims
+            .insert(range.bytes.end, range.claim(span.keeps_ranges));
+        // It must not wait behind the throttled reader that has started this read.
+        if earlier.is_none() && self.urgency != Urgency::Throttled {
+            range.admit();
+        }
     }
 
     /// Whether the scheduler may delay a reader that has `left` bytes of the segment to go. Readers
@@ -210,21 +172,22 @@ impl ReadAhead {
         if taken > 0 {
             self.position += taken as u64;
             self.follows = offset;
+            self.claims.retain(|end, _| *end > self.position);
         }
     }
 
     /// Starts the reads of a demand for several windows side by side, unless they are under way or
     /// might be throttled.
-    pub(crate) fn start(&mut self, resources: &Resources, segment: &Rc<Segment>, demand: Demand) {
+    pub(crate) fn start(&mut self, resources: &Rc<Resources>, span: &SegmentSpan, demand: Demand) {
         let Demand { bytes, window, end } = demand;
-        if bytes > window && self.coming.is_empty() && !resources.disk.has_commits() {
-            let target = bytes.min(window + STEPS * read_ahead_step(window));
+        if bytes > window && !resources.disk.has_commits() && !self.has_ahead(span, window) {
+            let step = read_ahead_step(window);
+            self.urgency = Urgency::Ahead;
             self.request(
                 resources,
-                segment,
-                (target, end),
-                read_ahead_step(window),
-                false,
+                span,
+                (bytes.min(window + STEPS * step), end),
+                step,
             );
         }
     }
@@ -233,8 +196,8 @@ impl ReadAhead {
     /// window and doubles with each call.
     pub(crate) fn refill(
         &mut self,
-        resources: &Resources,
-        segment: &Rc<Segment>,
+        resources: &Rc<Resources>,
+        span: &SegmentSpan,
         demand: Demand,
         log_end: LogEnd,
         budget: &ReadAheadBudget,
@@ -258,63 +221,63 @@ impl ReadAhead {
         self.wanted = (2 * self.wanted).clamp(window, deepest);
         let beyond = self.wanted.min(budget.allowance(window));
         let target = bytes.saturating_add(beyond).min(deepest);
+        self.urgency = match is_throttled {
+            true => Urgency::Throttled,
+            false => Urgency::Ahead,
+        };
         // Refill in batches rather than after every window, to submit I/O less often.
-        if self.here.len() + self.under_way() < window.max(target - target / 8) {
-            self.request(resources, segment, (target, end), step, is_throttled);
+        if !self.has_ahead(span, window.max(target - target / 8)) {
+            self.request(resources, span, (target, end), step);
         }
-        // A few leftover bytes pin their whole buffer.
-        if bytes == 0 && self.coming.is_empty() && self.held_bytes() > budget.free() {
-            self.forget();
+        // A few leftover bytes claim their whole range.
+        if bytes == 0
+            && self.claims.len() == 1
+            && beyond == 0
+            && self.claimed_bytes() > budget.free()
+        {
+            self.claims.clear();
         }
     }
 
-    fn under_way(&self) -> usize {
-        self.coming.iter().map(|read| read.length).sum()
+    /// Whether the next `length` bytes are claimed, and are cached or being read.
+    fn has_ahead(&self, span: &SegmentSpan, length: usize) -> bool {
+        let mut at = self.position;
+        while at < self.position + length as u64 {
+            match span.ranges.at(at) {
+                Ok(range) if self.claims.contains_key(&range.bytes.end) => at = range.bytes.end,
+                _ => return false,
+            }
+        }
+        true
     }
 
-    fn held_bytes(&self) -> usize {
-        let here: usize = self.here.buffers.iter().map(ReadBuffer::held_bytes).sum();
-        here + self.under_way()
+    fn claimed_bytes(&self) -> usize {
+        self.claims.values().map(RangeClaim::bytes).sum()
     }
 
-    /// Starts reads of `step` bytes until `target` bytes are here or under way, as far as the
-    /// position `end` and free memory allow.
+    /// Claims the next `target` bytes, and starts reads of `step` bytes for the missing ones, as far
+    /// as the position `end` and the memory allow.
     fn request(
         &mut self,
-        resources: &Resources,
-        segment: &Rc<Segment>,
+        resources: &Rc<Resources>,
+        span: &SegmentSpan,
         (target, end): (usize, u64),
         step: usize,
-        is_throttled: bool,
     ) {
-        let mut ahead = self.here.len() + self.under_way();
-        while ahead < target {
-            let from = self.position + ahead as u64;
-            // Reads end where blocks do, so that none is read twice.
-            let until = from + step.min(target - ahead) as u64;
-            let until = until.next_multiple_of(BLOCK as u64).min(end);
-            let length = usize::try_from(until.saturating_sub(from)).unwrap_or(0);
-            if length == 0 || (ahead == 0 && length <= BLOCK) {
-                return;
-            }
-            let Some(charge) = resources.memory.try_charge_read(length) else {
-                return;
-            };
-            let (storage, segment) = (resources.storage.clone(), segment.clone());
-            let disk = Rc::clone(&resources.disk);
-            let task = spawn_unboxed(async move {
-                let bytes = length as u64;
-                if is_throttled {
-                    let is_idle = || !disk.has_commits();
-                    disk.admit(IoClass::ReadAhead, bytes, 0.0, is_idle).await;
+        let (mut at, until) = (self.position, end.min(self.position + target as u64));
+        while at < until {
+            let range = match span.part_at(at..until.min(at + step as u64)) {
+                Part::Cached(range) => Some(range),
+                Part::Missing(bytes)
+                    if bytes.end >= until && bytes.end - self.position <= BLOCK as u64 =>
+                {
+                    None
                 }
-                let file = segment.file(&storage).await?;
-                let read = file.read_at(from, length);
-                let buffer = disk.run(IoKind::Read, bytes, read).await?;
-                Ok(buffer.with_charge(Some(charge)))
-            });
-            self.coming.push_back(PendingRead { length, task });
-            ahead += length;
+                Part::Missing(bytes) => span.load_ahead(resources, bytes, self.urgency),
+            };
+            let Some(range) = range else { return };
+            self.claim(span, &range);
+            at = range.bytes.end;
         }
     }
 }
@@ -336,12 +299,13 @@ impl ReadAheads {
         std::ptr::eq(ahead.segment.as_ptr(), Rc::as_ptr(segment)).then_some(ahead)
     }
 
-    pub(crate) fn put(&self, ahead: ReadAhead, budget: &Rc<ReadAheadBudget>) {
+    pub(crate) fn put(&self, mut ahead: ReadAhead, budget: &Rc<ReadAheadBudget>) {
+        ahead.here = BufferChain::default();
         let mut aheads = self.places.borrow_mut();
         if aheads.len() == READERS {
             aheads.pop_front();
         }
-        let share = budget.take(ahead.held_bytes());
+        let share = budget.take(ahead.claimed_bytes());
         aheads.push_back((ahead, share));
     }
 
@@ -351,47 +315,8 @@ impl ReadAheads {
             .retain(|(_, share)| !share.is_expired());
     }
 
-    /// Discards all reader positions and their buffers.
+    /// Discards all reader positions and their claims.
     pub(crate) fn clear(&self) {
         self.places.borrow_mut().clear();
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-    use super::*;
-
-    fn pieces(of: &[&[u8]]) -> BufferChain {
-        let mut pieces = BufferChain::default();
-        for bytes in of {
-            pieces.push(ReadBuffer::from_bytes(bytes.to_vec().into()));
-        }
-        pieces
-    }
-
-    #[test]
-    fn bytes_are_found_wherever_the_pieces_are_split() {
-        let whole: Vec<u8> = (0..40).collect();
-        for cut in 0..40 {
-            for second in cut..40 {
-                let parts = [&whole[..cut], &whole[cut..second], &whole[second..]];
-                let mut pieces = pieces(&parts);
-                assert_eq!(pieces.len(), 40);
-                assert_eq!(pieces.array_at::<9>(7), whole[7..16].try_into().ok());
-                assert_eq!(pieces.array_at::<9>(31), whole[31..].try_into().ok());
-                assert_eq!(pieces.array_at::<9>(32), None);
-                assert_eq!(pieces.crc32c(7..33), crc32c::crc32c(&whole[7..33]));
-                let first: Vec<u8> = pieces
-                    .split_to(13)
-                    .iter()
-                    .flat_map(|it| it.to_vec())
-                    .collect();
-                assert_eq!(first, whole[..13]);
-                assert_eq!(pieces.array_at::<9>(0), whole[13..22].try_into().ok());
-                assert_eq!(pieces.len(), 27);
-            }
-        }
     }
 }

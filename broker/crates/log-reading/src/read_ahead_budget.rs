@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use corelog_runtime::{Instant, now};
 
-/// The fraction of the pool that readers may hold between their reads.
+/// The fraction of the pool that readers may claim between their reads.
 const POOL_DIVISOR: usize = 4;
 /// A reader that stays away for this long loses its share to the others.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
@@ -61,7 +61,7 @@ impl ReadAheadBudget {
     }
 }
 
-/// What a reader holds until its next read.
+/// What a reader claims until its next read.
 pub(crate) struct ReadAheadShare {
     budget: Rc<ReadAheadBudget>,
     bytes: usize,

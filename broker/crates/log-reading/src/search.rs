@@ -5,7 +5,7 @@
 //! batch, the previous entry is tried.
 
 use corelog_log_core::ReadError;
-use corelog_log_core::partition::OffsetCheck;
+use corelog_log_core::partition::ReadPurpose;
 use corelog_log_core::reading::BatchPrefix;
 use corelog_protocol::Offset;
 use corelog_protocol::record::BATCH_HEADER_BYTES;
@@ -36,7 +36,6 @@ impl DiskRead<'_> {
         &self,
         span: &SegmentSpan,
         offset: Offset,
-        check: OffsetCheck,
     ) -> Result<Option<BatchPosition>, ReadError> {
         let follows = span.segment.base_offset();
         if offset <= follows {
@@ -44,9 +43,16 @@ impl DiskRead<'_> {
             return Ok((span.end > 0).then_some(BatchPosition { position, follows }));
         }
         self.log.shard_segments.indexes.load(&span.segment).await;
+        let entry = span.segment.index.borrow().entry_below(offset);
+        if span
+            .ranges
+            .is_identified_at(entry.map_or(0, |(_, position)| position))
+        {
+            return self.search(span, offset).await;
+        }
         // Boxed, so that it does not enlarge every read's future.
         let checked = Box::pin(span.check_first_batch(&self.log.resources));
-        let (checked, place) = join(checked, self.search(span, offset, check)).await;
+        let (checked, place) = join(checked, self.search(span, offset)).await;
         checked.and(place)
     }
 
@@ -54,12 +60,11 @@ impl DiskRead<'_> {
         &self,
         span: &SegmentSpan,
         offset: Offset,
-        check: OffsetCheck,
     ) -> Result<Option<BatchPosition>, ReadError> {
         let mut below = offset;
         loop {
             let entry = span.segment.index.borrow().entry_below(below);
-            if let SearchOutcome::To(place) = self.scan_to(span, entry, offset, check).await? {
+            if let SearchOutcome::To(place) = self.scan_to(span, entry, offset).await? {
                 return Ok(place);
             }
             (below, _) = entry.expect("a search from the segment's start has no entry");
@@ -73,7 +78,6 @@ impl DiskRead<'_> {
         span: &SegmentSpan,
         mut entry: Option<(Offset, u64)>,
         offset: Offset,
-        check: OffsetCheck,
     ) -> Result<SearchOutcome, ReadError> {
         let mut position = entry.map_or(0, |(_, position)| position);
         let (mut end, mut misplaced) = (span.segment.base_offset().get(), None);
@@ -123,7 +127,7 @@ impl DiskRead<'_> {
                 Box::pin(span.verify_batch(&self.log.resources, at, size)).await?;
                 // That batch may have held `offset`, and have moved down within a gap.
                 let may_have_moved = base_offset < self.log.state().gaps().end.get();
-                if may_have_moved && check == OffsetCheck::Checksums {
+                if may_have_moved && self.purpose != ReadPurpose::Repair {
                     Box::pin(self.confirm_base_offset(span, at, base_offset)).await?;
                 }
             }

@@ -4,15 +4,21 @@ use std::io;
 use std::rc::Rc;
 
 use corelog_log_core::ReadError;
-use corelog_log_core::reading::{BatchPrefix, PEEK_BYTES, wait_for_memory};
+use corelog_log_core::reading::{BatchPrefix, PEEK_BYTES};
 use corelog_log_core::resources::Resources;
-use corelog_log_core::segments::{FileGuard, ScanStart, Segment, Source, walk};
+use corelog_log_core::segments::{FileGuard, ScanStart, Segment, SegmentRanges, Source, walk};
 use corelog_protocol::Offset;
-use corelog_runtime::{Instant, ReadBuffer};
+use corelog_protocol::record::BATCH_HEADER_BYTES;
+use corelog_runtime::ReadBuffer;
 
 /// A snapshot of a segment's readable range.
+#[derive(Clone)]
 pub(crate) struct SegmentSpan {
     pub(crate) segment: Rc<Segment>,
+    /// Those of the segment at the time of the snapshot, or a repair's own.
+    pub(crate) ranges: Rc<SegmentRanges>,
+    /// Whether the ranges that the read takes stay cached.
+    pub(crate) keeps_ranges: bool,
     /// Bytes of the segment that are in its file.
     pub(crate) end: u64,
     /// Whether the whole segment is in its file.
@@ -24,52 +30,58 @@ pub(crate) struct SegmentSpan {
 }
 
 impl SegmentSpan {
-    /// Reads `length` bytes, or fewer at the end of the span. `length` exceeds the memory budget
-    /// only if it is the size of one batch.
+    /// At least a batch header from the cache, or else `length` bytes from the disk, which are not
+    /// cached. Returns fewer at the end of the span.
     pub(crate) async fn read(
         &self,
         resources: &Resources,
         position: u64,
         length: usize,
     ) -> Result<ReadBuffer, ReadError> {
-        let read = self
-            .read_with_deadline(resources, position, length, None)
-            .await?;
-        Ok(read.expect("a wait without a deadline ends with memory"))
+        let length = self.end.saturating_sub(position).min(length as u64);
+        let range = self.ranges.at(position).ok();
+        let cached = range.and_then(|it| it.slice(position..position + length));
+        if let Some(cached) = cached.filter(|it| it.len() >= BATCH_HEADER_BYTES) {
+            return Ok(cached);
+        }
+        let charge = resources.memory.charge_read(length as usize).await;
+        let file = self.file(resources).await?;
+        let buffer = self.read_exact(&file, position, length as usize).await?;
+        Ok(buffer.with_charge(charge))
     }
 
-    /// Returns `None` if the wait for memory times out.
-    pub(crate) async fn read_with_deadline(
+    pub(crate) async fn read_exact(
         &self,
-        resources: &Resources,
+        file: &FileGuard,
         position: u64,
         length: usize,
-        deadline: Option<Instant>,
-    ) -> Result<Option<ReadBuffer>, ReadError> {
-        let left = usize::try_from(self.end.saturating_sub(position)).unwrap_or(usize::MAX);
-        let length = length.min(left);
-        let budget = resources.memory.reads.budget();
-        if length > budget {
-            // The length field may be corrupt, which only verifying the CRC can show.
-            Box::pin(self.verify_batch(resources, position, length)).await?;
-            let reason = format!(
-                "the batch at byte {position} has {length} bytes and the shard's memory for logs {budget}: \
-                 raise shard.memory.bytes and restart the broker"
-            );
-            return Err(self.failed(io::Error::new(io::ErrorKind::OutOfMemory, reason)));
-        }
-        let Some(charge) = wait_for_memory(deadline, resources.memory.charge_read(length)).await
-        else {
-            return Ok(None);
-        };
-        let file = self.file(resources).await?;
+    ) -> Result<ReadBuffer, ReadError> {
         let buffer = file.read_at(position, length).await;
         let buffer = buffer.map_err(|error| self.failed(error))?;
         if buffer.len() < length {
             let reason = format!("the file ends here, and {} bytes were written", self.end);
             return Err(self.corrupt(position + buffer.len() as u64, &reason));
         }
-        Ok(Some(buffer.with_charge(charge)))
+        Ok(buffer)
+    }
+
+    /// The error for a batch whose `size` exceeds the memory budget.
+    pub(crate) async fn too_large(
+        &self,
+        resources: &Resources,
+        position: u64,
+        size: usize,
+    ) -> ReadError {
+        // The length field may be corrupt, which only verifying the CRC can show.
+        if let Err(error) = self.verify_batch(resources, position, size).await {
+            return error;
+        }
+        let budget = resources.memory.reads.budget();
+        let reason = format!(
+            "the batch at byte {position} has {size} bytes and the shard's memory for logs {budget}: \
+             raise shard.memory.bytes and restart the broker"
+        );
+        self.failed(io::Error::new(io::ErrorKind::OutOfMemory, reason))
     }
 
     pub(crate) async fn file(&self, resources: &Resources) -> Result<FileGuard, ReadError> {
@@ -95,6 +107,7 @@ impl SegmentSpan {
         {
             return Err(self.corrupt(0, &reason));
         }
+        self.ranges.mark_identified();
         Ok(())
     }
 

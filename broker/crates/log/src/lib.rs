@@ -61,6 +61,8 @@ pub use corelog_log_core::reading::{
 };
 #[doc(hidden)]
 pub use corelog_log_core::reread::{REREAD_PAUSES, read_evidence};
+#[doc(hidden)]
+pub use corelog_log_core::resources::RangeEntry;
 pub use corelog_log_core::resources::{FetchMemory, FetchPermit, LogStats, failure_marker};
 #[doc(hidden)]
 pub use corelog_log_core::truncation::{LogHistory, ProducerReplay};

@@ -18,6 +18,7 @@ use bytes::BufMut;
 use bytes::buf::UninitSlice;
 
 use super::memory::Memory;
+use super::read_buffer::ReadBuffer;
 use super::sync::{Permit, Semaphore};
 
 /// The unit of direct I/O. Devices may accept less, but file systems perform best with whole pages.
@@ -140,6 +141,14 @@ impl BufferPool {
         let result = free();
         self.pool.releases_to_kernel.set(false);
         result
+    }
+
+    /// Drops the result of a read, so that [`BufferPool::releasing_to_kernel`] applies to it.
+    #[doc(hidden)]
+    pub fn discard(&self, buffer: ReadBuffer) {
+        if self.pool.releases_to_kernel.get() {
+            buffer.release_to_kernel();
+        }
     }
 
     /// Allocates `len` bytes, a multiple of [`BLOCK`]. Reused memory keeps its old contents.
@@ -653,6 +662,17 @@ pub struct Charge(BudgetPermit);
 impl Charge {
     pub fn bytes(&self) -> usize {
         self.0.bytes()
+    }
+
+    /// Moves `bytes`, rounded up to blocks, or else all that is left into a new charge.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn split_off(&mut self, bytes: usize) -> Charge {
+        let blocks = bytes.min(self.bytes()).div_ceil(BLOCK);
+        Charge(BudgetPermit {
+            permit: self.0.permit.split_off(blocks),
+            in_share: Rc::clone(&self.0.in_share),
+        })
     }
 
     /// Releases all but `bytes`, rounded up to blocks.

@@ -73,10 +73,29 @@ impl HeapBlock {
     }
 }
 
+// SAFETY: any thread may free an allocation.
+unsafe impl Send for HeapBlock {}
+// SAFETY: a reference gives only the address and the size. Whoever uses the address rules out races.
+unsafe impl Sync for HeapBlock {}
+
 impl Drop for HeapBlock {
     fn drop(&mut self) {
         // SAFETY: allocated in `new` with this layout, and freed once.
         unsafe { dealloc(self.start.as_ptr(), self.layout) }
+    }
+}
+
+/// Takes the whole pages of a block out of the resident set. If that fails, they merely stay.
+///
+/// # Safety
+/// The caller owns the `len` bytes from `start` on, and nothing reads them again.
+pub(super) unsafe fn release_pages(start: NonNull<u8>, len: usize) {
+    let page = rustix::param::page_size();
+    let lead = start.align_offset(page);
+    let len = len.saturating_sub(lead) / page * page;
+    if len > 0 {
+        // SAFETY: the pages lie within the block.
+        unsafe { libc::madvise(start.add(lead).as_ptr().cast(), len, libc::MADV_DONTNEED) };
     }
 }
 
@@ -158,19 +177,9 @@ impl Memory {
     pub(super) fn release_to_kernel(self) {
         // glommio registers buffers with the ring, which would go on using the old pages.
         let is_own = matches!(self.block, Block::Engine(_)) && !cfg!(feature = "glommio");
-        let page = rustix::param::page_size();
-        let lead = self.start.align_offset(page);
-        let len = self.len.saturating_sub(lead) / page * page;
-        if is_own && self.is_unshared() && len > 0 {
-            // SAFETY: the pages lie within the block, and nothing reads it again. If the call
-            // fails, they merely stay resident.
-            unsafe {
-                libc::madvise(
-                    self.start.add(lead).as_ptr().cast(),
-                    len,
-                    libc::MADV_DONTNEED,
-                )
-            };
+        if is_own && self.is_unshared() {
+            // SAFETY: the block is ours alone, and is freed next.
+            unsafe { release_pages(self.start, self.len) };
         }
     }
 

@@ -64,6 +64,25 @@ impl ReadBuffer {
         continues
     }
 
+    /// The same bytes for another thread, which must charge them by itself. They keep the whole
+    /// buffer alive, or are a copy if the buffer cannot leave its thread.
+    #[doc(hidden)]
+    pub fn to_shared(&self) -> bytes::Bytes {
+        #[cfg(not(feature = "glommio"))]
+        if let Bytes::Direct(whole) = &self.bytes {
+            return bytes::Bytes::from_owner(whole.clone()).slice(self.part.clone());
+        }
+        bytes::Bytes::copy_from_slice(self)
+    }
+
+    /// Takes the pages out of the resident set, if this is the last slice.
+    pub(super) fn release_to_kernel(self) {
+        #[cfg(not(feature = "glommio"))]
+        if let Bytes::Direct(whole) = self.bytes {
+            whole.release_to_kernel();
+        }
+    }
+
     /// Returns a subslice. The range is relative to this buffer.
     #[inline]
     pub fn slice(&self, range: Range<usize>) -> Self {

@@ -10,7 +10,7 @@ use corelog_protocol::Offset;
 use corelog_runtime::now;
 
 use super::PartitionLog;
-use super::consumer_positions::{ConsumerPositions, NO_CONSUMER, Positions};
+use super::consumer_positions::{ConsumerPositions, NO_CONSUMER};
 use crate::resources::{CachedLog, Need, Needs};
 
 impl PartitionLog {
@@ -66,7 +66,7 @@ impl PartitionLog {
         cache.fit_extension();
     }
 
-    /// Like [`PartitionLog::cache_written`], and drops what was read ahead. If nothing is dirty, the
+    /// Like [`PartitionLog::cache_written`], and forgets the readers' positions. If nothing is dirty, the
     /// log then has no memory of the pool that the cache cannot evict.
     #[doc(hidden)]
     pub fn release_memory(&self) {
@@ -82,13 +82,22 @@ impl PartitionLog {
         self.cache_written();
     }
 
+    /// Evicts the chunks that the segments hold.
+    #[doc(hidden)]
+    pub fn evict_tail(&self) {
+        self.release_memory();
+        self.state_mut().tail_mut().evict_all();
+    }
+
     /// Evicts all that the segments hold.
     #[doc(hidden)]
     pub fn leave_cache(&self) {
         let cache = &self.resources.memory.cache;
         cache.dropping(|| {
-            self.release_memory();
-            self.state_mut().tail_mut().evict_all();
+            self.evict_tail();
+            for segment in self.state().segments().values() {
+                segment.forget_ranges();
+            }
         });
         cache.remove(self.id());
     }
@@ -104,13 +113,23 @@ impl CachedLog for PartitionLog {
                 .map_or(u64::MAX, |it| it.start)
         };
         let (mut consumers, now) = (self.all_consumers(), now());
-        let lowest_cursor = |positions: &mut Positions| {
-            let lowest = positions.lowest(now);
-            lowest.map_or(u64::MAX, |it| cursor_of(it.max(state.log_start())))
+        let cursor_at = |position: Option<Offset>| {
+            position.map_or(u64::MAX, |it| cursor_of(it.max(state.log_start())))
         };
+        let lowest = consumers.connected.lowest(now);
+        let backlog_consumers = cursor_at(lowest);
+        let tail_start = state
+            .tail()
+            .batches
+            .front()
+            .map(|it| it.previous_end_offset());
         Needs {
-            former_consumers: lowest_cursor(&mut consumers.former),
-            consumers: lowest_cursor(&mut consumers.connected),
+            former_consumers: cursor_at(consumers.former.lowest(now)),
+            backlog_consumers,
+            consumers: match tail_start.filter(|start| lowest.is_some_and(|it| it < *start)) {
+                Some(start) => cursor_at(consumers.connected.lowest_from(start)),
+                None => backlog_consumers,
+            },
             followers: cursor_of(state.removable_end()),
         }
     }

@@ -57,6 +57,11 @@ impl Positions {
         }
     }
 
+    /// The lowest position from `offset` on.
+    pub(super) fn lowest_from(&self, offset: Offset) -> Option<Offset> {
+        self.0.range(offset..).next().map(|(offset, _)| *offset)
+    }
+
     /// The position of the consumer that is furthest behind.
     pub(super) fn lowest(&mut self, now: Instant) -> Option<Offset> {
         self.0

@@ -50,7 +50,7 @@ pub use reservation::AppendReservation;
 pub use retention::{LogExtent, Retained, RetentionRules};
 pub use revocable::RevocableBatches;
 pub use segment_reader::{
-    BatchPlace, Bounds, OffsetCheck, SegmentRead, SegmentReader, ValidBatches,
+    BatchPlace, Bounds, ReadPurpose, SegmentRead, SegmentReader, ValidBatches,
 };
 pub use start::{PartitionStart, Redundancy};
 pub use state::{JournalPosition, LoadedLog, LogSnapshot, LogState, WriteOutMode};

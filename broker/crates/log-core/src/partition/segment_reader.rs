@@ -12,13 +12,13 @@ use crate::segments::Segment;
 
 /// Reads and validates batches from one log's segment files, and keeps its readers' positions.
 pub trait SegmentReader {
-    /// The whole batches of one direct read of at most `window` bytes, or of what was read ahead.
+    /// The whole batches of one direct read of at most `window` bytes, or of what is cached.
     fn read<'a>(
         &'a self,
         log: &'a PartitionLog,
         bounds: &'a Bounds,
         window: usize,
-        check: OffsetCheck,
+        purpose: ReadPurpose,
     ) -> LocalBoxFuture<'a, Result<SegmentRead, ReadError>>;
 
     /// Finds the batch on disk that holds `offset`, or the first one after it.
@@ -26,12 +26,13 @@ pub trait SegmentReader {
         &'a self,
         log: &'a PartitionLog,
         offset: Offset,
+        purpose: ReadPurpose,
     ) -> LocalBoxFuture<'a, Result<BatchPlace, ReadError>>;
 
-    /// Discards all reader positions and their buffers.
+    /// Discards all reader positions, and their claims on cached ranges.
     fn forget_read_aheads(&self);
 
-    /// Discards the positions and buffers of readers that have stayed away for too long.
+    /// Discards the positions and claims of readers that have stayed away for too long.
     fn drop_expired_read_aheads(&self);
 }
 
@@ -52,13 +53,17 @@ pub struct Bounds {
     pub memory_deadline: Option<Instant>,
 }
 
-/// What a read does with the base offset of a batch beside a gap.
+/// Whom a read of segments serves, which decides how it uses the cache and what it checks.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum OffsetCheck {
-    /// It compares the offset with the segment's checksums.
-    Checksums,
-    /// It only compares the offset with those of the adjacent batches.
-    Neighbours,
+pub enum ReadPurpose {
+    /// What it reads stays cached, and a cached batch's CRC is checked once.
+    Consumer,
+    /// Replication, an upload or a search. It shares the cache, but leaves nothing there. It checks
+    /// every CRC, so that no fault of the memory reaches another copy.
+    Broker,
+    /// It reads the disk, whatever is cached. Beside a gap, it compares a base offset only with those
+    /// of the adjacent batches, and not with the segment's checksums.
+    Repair,
 }
 
 /// The result of reading one segment.
@@ -74,14 +79,18 @@ pub enum SegmentRead {
 /// The whole batches at the start of what was read.
 pub struct ValidBatches {
     pub bytes: usize,
+    /// The part of `bytes` that an earlier read has brought from the disk and checked.
+    pub cached_bytes: usize,
     pub next_offset: Offset,
     pub has_empty_batch: bool,
 }
 
 impl PartitionLog {
-    /// See [`SegmentReader::place_in_file`].
+    /// See [`SegmentReader::place_in_file`]. It reads the disk, whatever is cached.
     #[doc(hidden)]
     pub async fn place_in_file(&self, offset: Offset) -> Result<BatchPlace, ReadError> {
-        self.segment_reader.place_in_file(self, offset).await
+        self.segment_reader
+            .place_in_file(self, offset, ReadPurpose::Repair)
+            .await
     }
 }

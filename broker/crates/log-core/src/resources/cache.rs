@@ -1,9 +1,11 @@
-//! The shard's cache: the chunks of all tails that their segments already hold.
+//! The shard's cache: the chunks of all tails that their segments already hold, and the ranges that
+//! were read from segment files or the object store.
 //!
 //! The cache uses whatever the pool has free, and [makes room](Cache::make_room) for everybody else.
-//! Chunks leave by [`Need`], and within one need the oldest first. Rather than evict a chunk that
-//! somebody will read, the cache extends the pool into the machine's spare memory. The extension
-//! covers cached bytes only, so appends wait at the same budget with or without it.
+//! Chunks and ranges leave by [`Need`], and within one need the oldest first. For the ranges that
+//! consumers read, and rather than evict a chunk that somebody will read, the cache extends the pool
+//! into the machine's spare memory. The extension covers cached bytes only, so appends wait at the
+//! same budget with or without it.
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
@@ -14,6 +16,7 @@ use corelog_runtime::{BLOCK, BufferPool};
 use corelog_types::TopicPartition;
 
 use super::cache_extension::ExtensionLimit;
+use super::cached_ranges::{CachedRanges, Evict, RangeEntry};
 
 /// Eviction visits every cached log, so it frees this fraction of the budget more than was asked.
 const STEP_DIVISOR: usize = 32;
@@ -24,23 +27,41 @@ pub struct Cache {
     pub extension_limit: ExtensionLimit,
     /// Includes every log that has cached chunks.
     logs: RefCell<BTreeMap<TopicPartition, Weak<dyn CachedLog>>>,
+    pub(super) ranges: Rc<CachedRanges>,
 }
 
-/// Who will read a cached chunk, in the order of eviction.
+/// Who will read a cached chunk or range, in the order of eviction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Need {
     Nobody,
+    /// A range that was read a while ago.
+    Replay,
     /// A consumer that has disconnected, and may come back.
     FormerConsumer,
+    /// A consumer that has yet to reach the tail.
+    BacklogConsumer,
+    /// A range that was just read. Another consumer of that backlog may follow.
+    NextReader,
+    /// A range that its reader has yet to take.
+    ReadAhead,
+    /// A consumer that reads from the tail.
     Consumer,
     /// It is above the high watermark, so a member of the ISR may lack it.
     Follower,
+}
+
+/// What an eviction may take: all that has no greater need than this.
+#[derive(Clone, Copy)]
+pub(super) enum Scope {
+    All(Need),
+    Chunks(Need),
 }
 
 /// The cursors from which a log's tail is still needed.
 #[derive(Clone, Copy)]
 pub(crate) struct Needs {
     pub(crate) former_consumers: u64,
+    pub(crate) backlog_consumers: u64,
     pub(crate) consumers: u64,
     pub(crate) followers: u64,
 }
@@ -55,9 +76,11 @@ pub(crate) trait CachedLog {
 
 impl Cache {
     pub(super) fn new(pool: &BufferPool) -> Cache {
+        let size = Rc::default();
         Cache {
             pool: pool.clone(),
-            size: Rc::default(),
+            ranges: CachedRanges::new(pool, &size),
+            size,
             extension_limit: ExtensionLimit::default(),
             logs: RefCell::default(),
         }
@@ -71,7 +94,17 @@ impl Cache {
         self.logs.borrow_mut().remove(&id);
     }
 
-    /// Bytes of the cached chunks, including their bookkeeping.
+    /// Counts a range, for which `bytes` of the pool are charged.
+    pub fn add_range(&self, bytes: usize, evict: Evict) -> RangeEntry {
+        self.ranges.add(bytes, evict)
+    }
+
+    /// The part of [`Cache::bytes`] that belongs to tails.
+    pub fn tail_bytes(&self) -> usize {
+        self.bytes() - self.ranges.bytes.get()
+    }
+
+    /// Bytes of the cached chunks and ranges, including their bookkeeping.
     pub fn bytes(&self) -> usize {
         self.size.bytes.get()
     }
@@ -106,16 +139,26 @@ impl Cache {
         }
         let limit = self.extension_limit.get(pool.extension());
         let spare = limit.saturating_sub(pool.extension());
+        let (available, has_ranges) = (pool.available(), self.ranges.bytes.get() > 0);
         let mut missing = within_budget.min(bytes + step);
         // While unwritten tails fill the budget, this runs after every write-out.
         if spare < missing || self.size.added.get() >= step {
-            let evicted = self.evict(Need::FormerConsumer, bytes + step);
+            let scope = match spare < missing {
+                true => Scope::All(Need::FormerConsumer),
+                false => Scope::Chunks(Need::FormerConsumer),
+            };
+            let evicted = self.evict(scope, bytes, bytes + step);
             missing = missing.saturating_sub(evicted);
             // A search that found enough may find more, although nothing is added meanwhile.
             self.size.added.set(if missing == 0 { step } else { 0 });
         }
         if missing > spare {
-            self.evict(need, (missing - spare).max(step));
+            let least = (available + bytes).saturating_sub(pool.available() + spare);
+            let scope = match least == 0 && has_ranges {
+                true => Scope::All(need.min(Need::NextReader)),
+                false => Scope::All(need),
+            };
+            self.evict(scope, least, (missing - spare).max(step));
         }
         if missing.min(spare) > 0 {
             self.extension_limit.note_growth();
@@ -125,9 +168,7 @@ impl Cache {
 
     /// Shrinks the extension to what is cached, after a log has evicted chunks by itself.
     pub(crate) fn fit_extension(&self) {
-        if self.pool.extension() > self.bytes() {
-            self.pool.set_extension(self.bytes());
-        }
+        self.size.fit_extension(&self.pool);
     }
 
     /// Runs `evict`, which drops chunks that no append is about to replace. While the pool is
@@ -144,8 +185,9 @@ impl Cache {
         (self.pool.budget() / STEP_DIVISOR).max(BLOCK)
     }
 
-    /// Evicts `bytes`, or all that has no greater need than `need`. Returns the bytes evicted.
-    pub(super) fn evict(&self, need: Need, bytes: usize) -> usize {
+    /// Evicts `bytes`, or all within `scope`. Returns the bytes evicted. If ranges have freed
+    /// `least`, nothing that a reader is about to take goes for the rest.
+    pub(super) fn evict(&self, scope: Scope, least: usize, bytes: usize) -> usize {
         let (mut logs, mut order) = (Vec::new(), BinaryHeap::new());
         self.logs.borrow_mut().retain(|_, log| {
             let Some(log) = log.upgrade() else {
@@ -157,14 +199,30 @@ impl Cache {
             logs.push((log, needs));
             oldest.is_some()
         });
-        let before = self.bytes();
-        while before - self.bytes() < bytes
-            && let Some(Reverse(((its_need, _), index))) = order.pop()
-            && its_need <= need
-        {
-            let (log, needs) = &logs[index];
-            log.evict_oldest();
-            order.extend(log.oldest(*needs).map(|oldest| Reverse((oldest, index))));
+        let (Scope::All(need) | Scope::Chunks(need)) = scope;
+        let (before, mut was_range) = (self.bytes(), false);
+        while before - self.bytes() < bytes {
+            let chunk = order.peek().map(|Reverse(((need, _), _))| *need);
+            let range = self
+                .ranges
+                .first_need()
+                .filter(|_| matches!(scope, Scope::All(_)));
+            let most = match was_range && before - self.bytes() >= least {
+                true => need.min(Need::NextReader),
+                false => need,
+            };
+            let next = chunk.into_iter().chain(range).min();
+            if next.is_none_or(|need| need > most) {
+                break;
+            }
+            was_range = next == range;
+            if was_range {
+                self.ranges.evict_one(u64::MAX);
+            } else if let Some(Reverse((_, index))) = order.pop() {
+                let (log, needs) = &logs[index];
+                log.evict_oldest();
+                order.extend(log.oldest(*needs).map(|oldest| Reverse((oldest, index))));
+            }
         }
         before - self.bytes()
     }
@@ -180,7 +238,16 @@ pub struct CacheSize {
     added: Cell<usize>,
 }
 
-/// Counts one chunk as cached, until it is dropped.
+impl CacheSize {
+    #[inline]
+    pub(super) fn fit_extension(&self, pool: &BufferPool) {
+        if pool.extension() > self.bytes.get() {
+            pool.set_extension(self.bytes.get());
+        }
+    }
+}
+
+/// Counts one chunk or range as cached, until it is dropped.
 pub(crate) struct CacheEntry {
     size: Rc<CacheSize>,
     bytes: usize,

@@ -3,15 +3,17 @@
 use std::cell::{Cell, OnceCell};
 use std::time::Duration;
 
-use corelog_runtime::{Instant, Notify, now, sleep, yield_now};
+use corelog_runtime::{BLOCK, Instant, Notify, now, sleep, yield_now};
 
-use super::cache::{Cache, Need};
+use super::cache::{Cache, Need, Scope};
 
 /// How long a measurement of spare memory is relied on.
 const MEASURE_INTERVAL: Duration = Duration::from_millis(100);
 /// An extension that has not grown for this long shrinks to what readers need. Sooner, a steady load
 /// would fault the same pages in again and again.
 const SHRINK_INTERVAL: Duration = Duration::from_secs(5);
+/// While the pool is extended, a range that nobody has read during one such interval is evicted.
+const RANGE_EXPIRY_INTERVAL: Duration = Duration::from_secs(120);
 
 /// Zero, unless it is [set](Self::set).
 #[derive(Default)]
@@ -51,36 +53,65 @@ impl ExtensionLimit {
 }
 
 impl Cache {
+    /// Extends the pool for a new range of `bytes`, if the machine has them to spare. The budget then
+    /// stays free for appends, which go on reusing their few buffers.
+    pub(super) fn extend_for_range(&self, bytes: usize) {
+        let (pool, limit) = (&self.pool, &self.extension_limit);
+        let wanted = pool.extension() + bytes.next_multiple_of(BLOCK);
+        // A waiter would get the memory, and the extension covers only what is cached.
+        if !pool.has_waiters() && wanted <= limit.get(pool.extension()) {
+            pool.set_extension(wanted);
+            limit.grown.notify_waiters();
+        }
+    }
+
     /// Shrinks the extension when the machine runs short or readers have caught up. Never returns,
     /// and arms no timer while there is no extension.
     pub async fn shrink_when_due(&self) {
         let (pool, limit) = (&self.pool, &self.extension_limit);
         let mut changed_at = now();
+        let (mut expired_at, mut used_before) = (now(), 0);
         loop {
             if pool.extension() == 0 {
                 limit.grown.notified().await;
+                (expired_at, used_before) = (now(), self.ranges.clock.get());
             }
             sleep(MEASURE_INTERVAL).await;
-            self.shrink_to(limit.get(pool.extension()), Need::Follower)
-                .await;
+            self.fit_extension();
+            let allowed = limit.get(pool.extension());
+            self.shrink_to(|| allowed, Scope::All(Need::Follower)).await;
+            if expired_at.elapsed() >= RANGE_EXPIRY_INTERVAL {
+                self.expire_ranges(used_before).await;
+                (expired_at, used_before) = (now(), self.ranges.clock.get());
+            }
             if limit.has_grown.take() {
                 changed_at = now();
             } else if changed_at.elapsed() >= SHRINK_INTERVAL {
-                self.shrink_to(0, Need::FormerConsumer).await;
+                let ranges = || self.ranges.bytes.get();
+                self.shrink_to(ranges, Scope::Chunks(Need::FormerConsumer))
+                    .await;
                 changed_at = now();
             }
         }
     }
 
-    async fn shrink_to(&self, target: usize, need: Need) {
+    async fn expire_ranges(&self, used_before: u64) {
         let pool = &self.pool;
-        while pool.extension() > target {
+        while pool.releasing_to_kernel(|| self.ranges.evict_one(used_before)) {
+            yield_now().await;
+        }
+    }
+
+    async fn shrink_to(&self, target: impl Fn() -> usize, scope: Scope) {
+        let pool = &self.pool;
+        while pool.extension() > target() {
+            let target = target();
             pool.set_extension(target);
             let step = self.step().min(pool.extension().saturating_sub(target));
-            if step == 0 || pool.releasing_to_kernel(|| self.evict(need, step)) == 0 {
+            if step == 0 || pool.releasing_to_kernel(|| self.evict(scope, step, step)) == 0 {
                 return;
             }
-            pool.set_extension(target);
+            pool.set_extension(target.min(pool.extension()));
             yield_now().await;
         }
     }

@@ -18,7 +18,7 @@ use super::cache::{Cache, Need};
 use super::{Lifecycle, WriteOutQueue};
 
 /// Memory for groups being built and written.
-pub const JOURNAL_BYTES: usize = 8 << 20;
+pub const JOURNAL_BYTES: usize = corelog_config::JOURNAL_BUFFER_BYTES;
 /// Append reservations may use the budget divided by this, since their senders may stall.
 const RESERVATIONS_SHARE: usize = 8;
 /// Reads up to this size never wait. The reader may hold earlier reads, and its fetch permit bounds
@@ -29,7 +29,7 @@ pub struct Memory {
     pub cache: Cache,
     /// Tails, including their cached data.
     pub tails: BufferPool,
-    /// The buffers of reads, including copies.
+    /// The buffers of reads, including copies and cached ranges.
     pub reads: BufferPool,
     pub compaction: BufferPool,
     /// A separate pool for journal groups. Tail memory is freed only after journal writes, so
@@ -121,6 +121,16 @@ impl Memory {
     /// Memory for a read, if it is free or the cache can free it.
     pub fn try_charge_read(&self, bytes: usize) -> Option<Charge> {
         self.try_charge(&self.reads, bytes)
+    }
+
+    /// Memory for a range that is about to be cached. It evicts nothing of a greater need than
+    /// `need`. A range that `is_kept` after its read takes spare memory first.
+    pub fn try_charge_range(&self, bytes: usize, need: Need, is_kept: bool) -> Option<Charge> {
+        if is_kept {
+            self.cache.extend_for_range(bytes);
+        }
+        self.cache.make_room_up_to(need, bytes);
+        self.reads.charge(bytes).ok()
     }
 
     fn try_charge(&self, share: &BufferPool, bytes: usize) -> Option<Charge> {

@@ -10,6 +10,7 @@ mod first_crc;
 mod index;
 mod loaded_indexes;
 mod open_files;
+mod ranges;
 mod removal;
 mod segment;
 mod write_times;
@@ -23,6 +24,7 @@ pub use first_crc::FirstCrc;
 pub use index::{OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES};
 pub use loaded_indexes::IndexCache;
 pub use open_files::{FileGuard, OpenFiles};
+pub use ranges::{RangeClaim, RangeRead, SegmentRange, SegmentRanges};
 pub use removal::DELETED_SUFFIX;
 pub(crate) use removal::SegmentDeleter;
 pub use segment::{

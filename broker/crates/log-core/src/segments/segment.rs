@@ -22,6 +22,7 @@ use super::checksums::{self, Checksums};
 use super::first_crc::FirstCrc;
 use super::index::SegmentIndex;
 use super::open_files::{FileGuard, OpenFiles, SegmentFile};
+use super::ranges::SegmentRanges;
 use super::write_times::WriteTimes;
 use crate::transactions;
 
@@ -126,6 +127,7 @@ pub struct Segment {
     /// Incremented when the index is evicted or reset, to invalidate concurrent loads.
     index_revision: Cell<u64>,
     loading: Semaphore,
+    ranges: RefCell<Option<Rc<SegmentRanges>>>,
 }
 
 impl Segment {
@@ -167,6 +169,7 @@ impl Segment {
             largest_timestamp_known: Cell::new(true),
             index_revision: Cell::new(0),
             loading: Semaphore::new(1),
+            ranges: RefCell::default(),
         }
     }
 
@@ -311,6 +314,22 @@ impl Segment {
     /// Marks the segment as removed from its log. Readers continue while its file is open.
     pub(crate) fn forbid_reopening(&self) {
         self.retired.set(true);
+        self.forget_ranges();
+    }
+
+    /// The cached ranges of the file as it is now.
+    pub fn ranges(&self) -> Rc<SegmentRanges> {
+        match self.is_retired() {
+            true => Rc::default(),
+            false => Rc::clone(self.ranges.borrow_mut().get_or_insert_default()),
+        }
+    }
+
+    /// Makes later reads go to the disk, whatever the reads in progress bring.
+    pub fn forget_ranges(&self) {
+        if let Some(ranges) = self.ranges.take() {
+            ranges.evict_all();
+        }
     }
 
     /// `segment.ms` for this segment: up to `jitter` less, and never less than half.
@@ -350,6 +369,7 @@ impl Segment {
         *self.checksums.borrow_mut() = Checksums::new(size);
         self.are_checksums_examined.set(false);
         self.base_offsets.clear();
+        self.forget_ranges();
         self.size.set(size);
         self.sealed.set(false);
         if size == 0 {

@@ -29,14 +29,14 @@ fn with_logs(scenario: impl AsyncFnOnce(Rig, BufferPool) + 'static) {
     });
 }
 
-async fn append(log: &PartitionLog, batches: &[u8]) {
+pub(super) async fn append(log: &PartitionLog, batches: &[u8]) {
     log.append(batches, log.log_end_offset(), EPOCH, None)
         .await
         .unwrap();
     synced(log).await;
 }
 
-async fn append_mib(log: &PartitionLog, mib: usize) {
+pub(super) async fn append_mib(log: &PartitionLog, mib: usize) {
     let batch = batch(&[vec![7; 128_000]], 1);
     for _ in 0..8 * mib {
         append(log, &batch).await;
@@ -54,19 +54,19 @@ async fn consume(log: &PartitionLog, from: i64) {
 }
 
 /// Leaves a consumer at offset 1, and so many MiB behind.
-async fn lag_by(log: &PartitionLog, mib: usize) {
+pub(super) async fn lag_by(log: &PartitionLog, mib: usize) {
     append(log, &batch(&[vec![7]], 1)).await;
     consume(log, 0).await;
     append_mib(log, mib).await;
 }
 
-fn is_cached_from(log: &PartitionLog, offset: i64) -> bool {
+pub(super) fn is_cached_from(log: &PartitionLog, offset: i64) -> bool {
     let read = log.read_from_tail(Offset::new(offset), 1, &mut ReadCursor::default());
     read.is_some()
 }
 
 /// Fails after two minutes of simulated time.
-async fn until(what: &str, holds: impl Fn() -> bool) {
+pub(super) async fn until(what: &str, holds: impl Fn() -> bool) {
     for _ in 0..1200 {
         if holds() {
             return;

@@ -8,6 +8,7 @@ mod backlogs;
 mod backpressure;
 mod cache;
 mod cache_ring;
+mod cached_ranges;
 mod catching_up;
 mod closing;
 mod closing_on_full_disks;

@@ -14,6 +14,8 @@ use corelog_protocol::{DeleteUntil, OffsetQuery, RouteHint};
 use corelog_runtime::{Charge, Instant};
 use corelog_types::{ApiError, TopicPartition};
 
+use super::shared_records::SharedRecords;
+
 /// Record batches for one partition.
 #[derive(Clone, Debug)]
 pub struct ProduceCommand<B = Bytes> {
@@ -204,14 +206,14 @@ pub enum FetchedData {
     Empty,
     /// From a partition of this shard: the log's own memory, not copied.
     Local(ReadBatches),
-    /// Copied from another shard, because log buffers never leave their shard.
+    /// From another shard: a copy of its tails, or a share in what it has read from segments.
     Forwarded(CopiedData),
 }
 
-/// A copy of data read on another shard, charged to the receiving shard's memory.
+/// Data read on another shard, charged to the receiving shard's memory.
 #[derive(Debug)]
 pub struct CopiedData {
-    bytes: Bytes,
+    bytes: SharedRecords,
     _fetch_permit: FetchPermit,
     _charge: Option<Charge>,
 }
@@ -219,6 +221,12 @@ pub struct CopiedData {
 impl CopiedData {
     #[doc(hidden)]
     pub fn new(bytes: Bytes, fetch_permit: FetchPermit, charge: Option<Charge>) -> Self {
+        Self::shared(SharedRecords::Copy(bytes), fetch_permit, charge)
+    }
+
+    #[doc(hidden)]
+    #[inline]
+    pub fn shared(bytes: SharedRecords, fetch_permit: FetchPermit, charge: Option<Charge>) -> Self {
         Self {
             bytes,
             _fetch_permit: fetch_permit,
@@ -244,16 +252,13 @@ impl FetchedData {
 
     /// The bytes in order, as contiguous slices.
     pub fn slices(&self) -> impl Iterator<Item = &[u8]> {
-        let (local, forwarded): (_, &[u8]) = match self {
-            Self::Empty => (None, &[]),
-            Self::Local(read) => (Some(&read.slices), &[]),
-            Self::Forwarded(copied) => (None, &copied.bytes),
+        let (local, forwarded): (&[_], &[_]) = match self {
+            Self::Empty => (&[], &[]),
+            Self::Local(read) => (&read.slices, &[]),
+            Self::Forwarded(copied) => (&[], copied.bytes.slices()),
         };
-        local
-            .into_iter()
-            .flatten()
-            .map(|slice| &**slice)
-            .chain(std::iter::once(forwarded).filter(|bytes| !bytes.is_empty()))
+        let local = local.iter().map(|slice| &**slice);
+        local.chain(forwarded.iter().map(|slice| &**slice))
     }
 }
 

@@ -15,6 +15,7 @@ use rustix::fs::{OFlags, fcntl_setfl, fstatfs};
 
 use super::super::buffer::BLOCK;
 use super::super::fs::OpenMode;
+use super::super::memory::release_pages;
 use super::descriptor::Descriptor;
 use super::file_call::{FileCall, Submission, Transfer};
 use super::operations::{Operation, OwnedResources};
@@ -101,9 +102,10 @@ impl File {
     /// Reads whole blocks, at least one.
     pub(crate) async fn read(&self, position: u64, len: usize) -> io::Result<ReadBytes> {
         debug_assert!(len.is_multiple_of(BLOCK), "a direct read has whole blocks");
-        let buffer = Rc::new(Buffer::new(len));
+        let buffer = Arc::new(Buffer::new(len));
         let read = FileCall::Read(self.transfer(buffer.start().as_ptr(), len, position));
-        let resources = OwnedResources::FileAndMemory(Arc::clone(&self.descriptor), buffer.clone());
+        let memory = Rc::new(Arc::clone(&buffer));
+        let resources = OwnedResources::FileAndMemory(Arc::clone(&self.descriptor), memory);
         // SAFETY: the operation owns the file and the buffer, and nothing else accesses the buffer.
         let len = unsafe { Operation::start(read, resources) }.await?;
         Ok(ReadBytes { buffer, len })
@@ -181,8 +183,24 @@ impl AsFd for File {
 /// The result of one read.
 #[derive(Clone)]
 pub(crate) struct ReadBytes {
-    buffer: Rc<Buffer>,
+    buffer: Arc<Buffer>,
     len: usize,
+}
+
+impl ReadBytes {
+    /// Takes the pages out of the resident set, unless a clone remains.
+    pub(crate) fn release_to_kernel(self) {
+        if let Some(buffer) = Arc::into_inner(self.buffer) {
+            // SAFETY: this was the buffer's last owner.
+            unsafe { release_pages(buffer.start(), buffer.len()) };
+        }
+    }
+}
+
+impl AsRef<[u8]> for ReadBytes {
+    fn as_ref(&self) -> &[u8] {
+        self
+    }
 }
 
 impl Deref for ReadBytes {

@@ -101,6 +101,7 @@ impl Tail {
         let need = match chunk.end() {
             end if end > needs.followers => Need::Follower,
             end if end > needs.consumers => Need::Consumer,
+            end if end > needs.backlog_consumers => Need::BacklogConsumer,
             end if end > needs.former_consumers => Need::FormerConsumer,
             _ => Need::Nobody,
         };
