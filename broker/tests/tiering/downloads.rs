@@ -33,8 +33,13 @@ struct ColdTopic {
 
 impl ColdTopic {
     fn new(partitions: i32, records: i64, segment_bytes: &str, memory: &str) -> Self {
+        let settings = format!("remote.log.memory.bytes = \"{memory}\"");
+        Self::with_settings(partitions, records, segment_bytes, &settings)
+    }
+
+    fn with_settings(partitions: i32, records: i64, segment_bytes: &str, settings: &str) -> Self {
         let (dir, store) = (TempDir::new().unwrap(), Store::new());
-        let settings = store.settings(&format!("remote.log.memory.bytes = \"{memory}\""));
+        let settings = store.settings(settings);
         let broker = BrokerProcess::start_with(dir.path(), 1, &settings);
         let mut connection = broker.connect();
         let topic = connection.create_topic(tiered("orders", partitions));
@@ -169,8 +174,24 @@ fn small_fetches_of_more_partitions_than_the_cache_holds_take_turns() {
 }
 
 #[test]
-fn readers_that_have_gone_give_way() {
-    ColdTopic::new(10, 64, "4 MiB", "16 MiB").read(1, 1);
+fn six_consumers_download_a_backlog_once_although_it_exceeds_the_memory_for_downloads() {
+    let settings = "remote.log.memory.bytes = \"16 MiB\"\nshard.memory.bytes = \"64 MiB\"";
+    let mut topic = ColdTopic::with_settings(1, 800, "4 MiB", settings);
+    for _ in 0..6 {
+        topic.positions = vec![0];
+        topic.read(800, 60);
+    }
+    topic.check_cost().unwrap();
+}
+
+/// Scenario: the last two partitions get their turn only when the first readers count as paused.
+#[test]
+fn readers_that_pause_give_way_and_download_nothing_again() {
+    let mut topic = ColdTopic::new(10, 64, "4 MiB", "16 MiB");
+    topic.read(1, 1);
+    let downloaded = topic.count("fetch_bytes_total");
+    topic.read(2, 1);
+    assert_eq!(topic.count("fetch_bytes_total"), downloaded);
 }
 
 /// Scenario: a deposed leader ends a merge, of which this leader's list knows nothing.

@@ -1,36 +1,28 @@
-//! A shard's downloaded ranges and trailers, within its part of `remote.log.memory.bytes`.
+//! Finds a shard's downloaded ranges and trailers, and lets its readers share each download.
 //!
-//! A range stays while a fetch awaits it, and then until its reader has passed it or has gone. When
-//! memory is short, reading ahead ends first, and then readers wait in turn. If they evicted each
-//! other's ranges instead, every small fetch would download a whole piece.
+//! A range begins in the shard's part of `remote.log.memory.bytes`, so that no append waits for
+//! memory that a silent store holds. It moves to the shard's cache when its [`memory`] is needed.
+
+mod memory;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Included};
 use std::ops::Range;
 use std::rc::Rc;
-use std::time::Duration;
 
 use bytes::Bytes;
+use corelog_log::ShardLog;
 use corelog_metadata::LogId;
 use corelog_protocol::{Offset, PartitionIndex};
 use corelog_remote::{ObjectName, Trailer};
-use corelog_runtime::{Instant, Notified, Notify, Permit, Semaphore, now, sleep, spawn, timeout};
+use corelog_runtime::{Instant, Notified, Notify, Permit, Semaphore, now};
 
 use crate::readers::{Reader, Readers};
+use memory::Cached;
 
-const AWAITED_FOR: Duration = Duration::from_secs(10);
-/// The first in line then evicts a range that a slow reader still needs.
-const STARVED_AFTER: Duration = Duration::from_secs(10);
-/// How often the first in line checks whether a reader has gone.
-const MEMORY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// What nobody has used for this long is freed.
-const IDLE_FOR: Duration = Duration::from_secs(60);
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The least that a range counts for. It bounds their number, and so the search for one to evict.
 const RANGE_BYTES_MIN: usize = 16 << 10;
-/// Reading ahead leaves this part of the memory to the ranges that fetches await.
-const AWAITED_MEMORY_DIVISOR: usize = 8;
 /// How many ranges a shard reads ahead at a time. Awaited ones would queue behind more.
 const DOWNLOADS_AHEAD_MAX: usize = 32;
 /// The trailers that are kept for further downloads: their number, and their part of the memory.
@@ -46,7 +38,11 @@ pub(crate) struct ObjectKey {
     pub(crate) size: u64,
 }
 
+/// An object, and the end offset of one of its ranges.
+type RangeKey = (ObjectKey, Offset);
+
 pub(crate) struct Cache {
+    log: ShardLog,
     limit: usize,
     /// One permit a byte.
     memory: Semaphore,
@@ -56,8 +52,12 @@ pub(crate) struct Cache {
     contended_at: Cell<Option<Instant>>,
     pub(crate) downloads_ahead: Semaphore,
     pub(crate) readers: Readers,
-    /// By object and end offset. They do not overlap.
-    ranges: RefCell<BTreeMap<(ObjectKey, Offset), Entry>>,
+    /// They do not overlap.
+    ranges: RefCell<BTreeMap<RangeKey, Entry>>,
+    /// The memory of the downloaded ranges that are not in the shard's cache.
+    reserved: RefCell<BTreeMap<RangeKey, Permit>>,
+    /// The sizes of the ranges that the shard's cache keeps for readers that have paused.
+    paused: RefCell<BTreeMap<RangeKey, usize>>,
     /// The least recently used first.
     trailers: RefCell<VecDeque<(ObjectKey, Rc<Trailer>)>>,
     claimed_trailers: RefCell<BTreeSet<ObjectKey>>,
@@ -72,6 +72,7 @@ struct Entry {
     start: Offset,
     /// `None` during the request.
     download: Option<Download>,
+    cached: Option<Cached>,
     is_awaited: bool,
     /// Of its readers, the one that is furthest behind.
     reader: Option<Rc<Reader>>,
@@ -84,16 +85,6 @@ pub(crate) struct Download {
     /// Their place in the object.
     pub(crate) position: u64,
     pub(crate) trailer: Rc<Trailer>,
-    pub(crate) memory: Permit,
-}
-
-/// In the order of eviction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Usage {
-    Served,
-    /// Read ahead, or served only in part.
-    Expected,
-    Awaited,
 }
 
 /// How a download gets its memory in a full cache.
@@ -134,20 +125,11 @@ pub(crate) struct Claim {
 pub(crate) struct TrailerClaim<'a>(&'a Cache, ObjectKey);
 
 impl Entry {
-    fn usage(&self, end: Offset, now: Instant) -> Usage {
-        match &self.reader {
-            _ if self.is_awaited && now - self.used_at < AWAITED_FOR => Usage::Awaited,
-            Some(reader) if reader.needs(end, now) => Usage::Expected,
-            _ => Usage::Served,
-        }
-    }
-
     fn piece(&self, offset: Offset) -> Option<CachedPiece> {
         let Download {
             bytes,
             position,
             trailer,
-            ..
         } = self.download.as_ref()?;
         let piece = &trailer.pieces()[trailer.piece_containing(offset)?];
         let (start, end) = (piece.bytes.start - position, piece.bytes.end - position);
@@ -160,8 +142,9 @@ impl Entry {
 }
 
 impl Cache {
-    pub(crate) fn new(limit: usize) -> Rc<Self> {
+    pub(crate) fn new(log: ShardLog, limit: usize) -> Rc<Self> {
         Rc::new(Self {
+            log,
             limit,
             memory: Semaphore::new(limit),
             line: Semaphore::new(1),
@@ -169,6 +152,8 @@ impl Cache {
             downloads_ahead: Semaphore::new(DOWNLOADS_AHEAD_MAX),
             readers: Readers::default(),
             ranges: RefCell::default(),
+            reserved: RefCell::default(),
+            paused: RefCell::default(),
             trailers: RefCell::default(),
             claimed_trailers: RefCell::default(),
             changed: Notify::new(),
@@ -261,6 +246,11 @@ impl Cache {
             if !entry.reader.as_ref().is_some_and(is_behind) {
                 entry.reader = Some(Rc::clone(reader));
             }
+            if let Some(cached) = &entry.cached {
+                cached
+                    .entry
+                    .touch(self.paused.borrow().contains_key(&(object, end)));
+            }
             (end, entry.download.as_ref().map(|it| it.bytes.len()))
         })
     }
@@ -306,6 +296,7 @@ impl Cache {
         let entry = Entry {
             start: offsets.start,
             download: None,
+            cached: None,
             is_awaited: false,
             reader: None,
             used_at: now(),
@@ -320,65 +311,6 @@ impl Cache {
             bytes,
             trailer,
         }
-    }
-
-    /// Waits for the memory of an awaited range. One above the limit takes all of it.
-    pub(crate) async fn reserve(&self, claim: &Claim, priority: Priority) -> Permit {
-        let first = match priority {
-            Priority::InTurn => Some(self.line.acquire(1).await),
-            Priority::Urgent | Priority::Failover => None,
-        };
-        let (bytes, began) = (claim.memory_bytes().min(self.limit), now());
-        loop {
-            let evictable = match first.is_some() && began.elapsed() < STARVED_AFTER {
-                true => Usage::Served,
-                false => Usage::Expected,
-            };
-            if let Some(memory) = self.take(bytes, 0, evictable) {
-                return memory;
-            }
-            let _ = timeout(MEMORY_CHECK_INTERVAL, self.released.notified()).await;
-        }
-    }
-
-    /// The memory for reading ahead, if nobody else needs it.
-    pub(crate) fn reserve_spare(&self, claim: &Claim) -> Option<Permit> {
-        let _first = self.line.try_acquire(1)?;
-        self.take(
-            claim.memory_bytes(),
-            self.limit / AWAITED_MEMORY_DIVISOR,
-            Usage::Served,
-        )
-    }
-
-    /// Takes `bytes` if `spared` more could be had too. It evicts ranges up to the usage `evictable`,
-    /// the least recently used first.
-    fn take(&self, bytes: usize, spared: usize, evictable: Usage) -> Option<Permit> {
-        if self.memory.available() < bytes + spared {
-            let (mut ranges, now) = (self.ranges.borrow_mut(), now());
-            let (mut candidates, mut within_reach) = (Vec::new(), self.memory.available());
-            for (key, entry) in ranges.iter() {
-                let usage = entry.usage(key.1, now);
-                if let Some(download) = entry.download.as_ref().filter(|_| usage <= evictable) {
-                    within_reach += download.memory.permits();
-                    candidates.push((usage, entry.used_at, *key));
-                }
-            }
-            if within_reach < bytes + spared {
-                return None;
-            }
-            candidates.sort_unstable();
-            // Evicting more than is needed saves the next small ranges this search.
-            let ample = bytes + spared + self.limit / 64;
-            for (usage, _, key) in candidates {
-                let wanted = if usage == Usage::Served { ample } else { bytes };
-                if self.memory.available() >= wanted {
-                    break;
-                }
-                ranges.remove(&key);
-            }
-        }
-        self.memory.try_acquire(bytes)
     }
 
     pub(crate) fn trailer(&self, object: ObjectKey) -> Option<Rc<Trailer>> {
@@ -409,23 +341,6 @@ impl Cache {
             bytes -= oldest.size();
         }
     }
-
-    /// Frees idle ranges, and ends with the last.
-    async fn expire(self: Rc<Self>) {
-        while !self.ranges.borrow().is_empty() {
-            sleep(EXPIRY_INTERVAL).await;
-            let now = now();
-            self.ranges.borrow_mut().retain(|(_, end), it| {
-                it.download.is_none()
-                    || now - it.used_at < IDLE_FOR
-                    || it.usage(*end, now) > Usage::Served
-            });
-            self.readers.expire(IDLE_FOR);
-        }
-        self.readers.expire(Duration::ZERO);
-        self.trailers.take();
-        self.is_expiring.set(false);
-    }
 }
 
 impl Claim {
@@ -437,14 +352,14 @@ impl Claim {
         self.size().max(RANGE_BYTES_MIN) + self.trailer.as_ref().map_or(0, |it| it.size())
     }
 
-    pub(crate) fn complete(self, download: Download) {
+    pub(crate) fn complete(self, download: Download, memory: Permit) {
         self.cache
             .with_entry(self.object, self.offsets.start, |entry, _| {
                 (entry.download, entry.used_at) = (Some(download), now());
             });
-        if !self.cache.is_expiring.replace(true) {
-            spawn(Rc::clone(&self.cache).expire()).detach();
-        }
+        let key = (self.object, self.offsets.end);
+        self.cache.reserved.borrow_mut().insert(key, memory);
+        self.cache.start_expiry();
     }
 }
 

@@ -165,12 +165,12 @@ impl Leader {
             match verify(&claim, &bytes).await {
                 Ok(trailer) => {
                     let position = claim.bytes.start;
-                    claim.complete(Download {
+                    let download = Download {
                         bytes,
                         position,
                         trailer,
-                        memory,
-                    });
+                    };
+                    claim.complete(download, memory);
                     return Ok(());
                 }
                 Err(error) if attempts == ATTEMPTS => return Err(self.damaged(&name, error)),

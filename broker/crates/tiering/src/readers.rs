@@ -87,6 +87,10 @@ impl Readers {
         reader
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_partition.borrow().is_empty()
+    }
+
     /// About how many are reading now.
     pub(crate) fn active(&self) -> usize {
         self.active.get().max(1)
@@ -108,6 +112,10 @@ impl Readers {
 impl Reader {
     pub(crate) fn next_offset(&self) -> Offset {
         self.next_offset.get()
+    }
+
+    pub(crate) fn idle_time(&self) -> Duration {
+        self.seen_at.get().elapsed()
     }
 
     /// The bytes by which its window grows.

@@ -170,6 +170,7 @@ impl Leader {
         }
         let (reader, (slices, next_offset)) = (reader?, cut.finish());
         reader.advance(next_offset, slices.iter().map(|it| it.len()).sum());
+        cache.start_expiry();
         self.read_ahead(&reader);
         let trailer = trailer?;
         let mut aborted = Vec::new();
