@@ -92,6 +92,8 @@ impl Event {
         } else if self == Self::Appends && once_in(2) {
             topic.compact().await;
             topic.configure(&[("cleanup.policy", "delete")]).await;
+            let has_ended = || cluster.metric(topic.leader(), "memory_compaction_bytes") == 0;
+            until(cluster, "the end of the last compaction", &has_ended).await;
             cluster.model().count("topics with gaps");
         }
         if self.keeps_records() && once_in(4) {
