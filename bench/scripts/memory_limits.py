@@ -146,7 +146,7 @@ def report(peaks: Counter[str], producers: list[Client], consumers: list[Client]
         topic = producer.connection.topic
         readers = [it for it in consumers if it.connection.topic is topic]
         lines.append(f"{topic.name}: produced {traffic([producer])}; consumed {traffic(readers)}")
-    return lines
+    return [*lines, f"connections closed after a compaction: {sum(it.reconnections for it in consumers)}"]
 
 
 def trial(arguments: argparse.Namespace, limit: int, load: list[Topic], stop: threading.Event) -> bool:

@@ -101,14 +101,18 @@ class Connection(ExitStack):
 
     def __init__(self, port: int, tls: ssl.SSLContext, topic: Topic) -> None:
         super().__init__()
-        self.topic = topic
-        self.socket = self.enter_context(tls.wrap_socket(socket.socket(), server_hostname="127.0.0.1"))
+        self.port, self.tls, self.topic = port, tls, topic
+        # The correlation id, the topic, and the number of partitions.
+        self.head_bytes = 14 + len(topic.name)
+        self.connect()
+
+    def connect(self) -> None:
+        self.close()
+        self.socket = self.enter_context(self.tls.wrap_socket(socket.socket(), server_hostname="127.0.0.1"))
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_BYTES)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.socket.settimeout(START)
-        self.socket.connect(("127.0.0.1", port))
-        # The correlation id, the topic, and the number of partitions.
-        self.head_bytes = 14 + len(topic.name)
+        self.socket.connect(("127.0.0.1", self.port))
 
     def send(self, api: int, version: int, head: bytes, of_topic: bytes) -> None:
         head = struct.pack(">hhih", api, version, 0, -1) + head + array([string(self.topic.name)])
@@ -118,7 +122,7 @@ class Connection(ExitStack):
         rest = whole = memoryview(bytearray(length))
         while rest:
             if not (count := self.socket.recv_into(rest)):
-                raise Failed(f"the broker closed a connection for {self.topic.name}")
+                raise ConnectionError(f"the broker closed a connection for {self.topic.name}")
             rest = rest[count:]
         return whole
 
@@ -168,6 +172,7 @@ class Client:
     moved_bytes: int = 0
     largest_batch: int = 0
     skipped_offsets: int = 0
+    reconnections: int = 0
     longest_wait_s: float = 0
 
     def produce(self) -> None:
@@ -189,7 +194,15 @@ class Client:
             if waiting_since is None:
                 self.stop.wait(draws.uniform(2, 8))
                 waiting_since = time.monotonic()
-            fetched = list(self.connection.fetched())
+            try:
+                fetched = list(self.connection.fetched())
+            except ConnectionError:
+                # The broker must close it if compaction has removed records of the waiting response.
+                if not self.connection.topic.is_compacted:
+                    raise
+                self.connection.connect()
+                self.reconnections += 1
+                fetched = []
             self.longest_wait_s = max(self.longest_wait_s, time.monotonic() - waiting_since)
             for partition, end, batches in fetched:
                 if batches:

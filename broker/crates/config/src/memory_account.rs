@@ -44,6 +44,7 @@ pub struct MemoryAccount {
     /// The explicit setting that keeps `shard.memory.bytes` from being lower.
     cause: Option<(&'static str, ByteSize)>,
     may_extend_cache: bool,
+    has_store: bool,
     partitions_max: u64,
 }
 
@@ -76,7 +77,7 @@ impl MemoryAccount {
             let account = Self::of_shards(config, limit, shards as u64);
             // Whoever has sized the shards gets as many as can start.
             let is_enough = account.shortage().is_none()
-                && (account.fits() || config.is_chosen("shard.memory.bytes"));
+                && (account.shards_fit() || config.is_chosen("shard.memory.bytes"));
             if is_enough || shards <= 1 || config.cores != crate::Cores::All {
                 return account;
             }
@@ -94,10 +95,11 @@ impl MemoryAccount {
             cause,
             may_extend_cache: shard_memory == config.shard_memory_bytes.get()
                 && !config.is_chosen("shard.memory.bytes"),
+            has_store: config.remote_log_storage_url.is_some() || !config.lists_other_nodes(),
             partitions_max: config.partitions_max as u64,
         };
         let larger = Vec::from_iter(least / MIB + 1..=config.shard_memory_bytes.get() / MIB);
-        let fitting = &larger[..larger.partition_point(|it| with(it * MIB).fits())];
+        let fitting = &larger[..larger.partition_point(|it| with(it * MIB).shards_fit())];
         with(fitting.last().map_or(least, |it| it * MIB))
     }
 
@@ -157,7 +159,10 @@ impl MemoryAccount {
                 (shards * PAGE_CACHE_BYTES).min(self.limit / 32),
             ),
             // The lists of objects take a quarter more.
-            ("tiering", self.fitted.remote_memory / 4 * 5),
+            (
+                "tiering",
+                u64::from(self.has_store) * self.fitted.remote_memory / 4 * 5,
+            ),
             ("connections", self.connection_bytes()),
             ("partitions", self.partitions() * PARTITION_BYTES),
             ("process", PROCESS_BYTES),
@@ -170,6 +175,18 @@ impl MemoryAccount {
 
     fn fits(&self) -> bool {
         self.fixed_total() <= self.limit
+    }
+
+    /// Whether it would fit if tiered storage and producers had no more than by default. A generous
+    /// limit for them may never be reached, so it costs a warning and not the shards' memory.
+    fn shards_fit(&self) -> bool {
+        let mut usual = self.clone();
+        let fitted = &mut usual.fitted;
+        fitted.remote_memory = fitted.remote_memory.min(max_remote_memory(self.limit));
+        fitted.producers = fitted
+            .producers
+            .min(fitted.shard_memory / 8 / PRODUCER_BYTES);
+        usual.fits()
     }
 
     fn required(&self) -> u64 {
@@ -320,7 +337,7 @@ impl Settings {
             remote_memory: fit(
                 "remote.log.memory.bytes",
                 config.remote_log_memory_bytes.get(),
-                SETTING_MIN.max(large_part / 5 * 4 / MIB * MIB),
+                max_remote_memory(limit),
             ),
             producers: fit(
                 "shard.producers.max",
@@ -334,6 +351,11 @@ impl Settings {
             ),
         }
     }
+}
+
+/// The cap on the default of `remote.log.memory.bytes`.
+fn max_remote_memory(limit: u64) -> u64 {
+    SETTING_MIN.max(limit / LARGE_PART_DIVISOR / 5 * 4 / MIB * MIB)
 }
 
 /// The least `shard.memory.bytes`, and the setting that demands it.

@@ -18,7 +18,6 @@ use corelog_config::BrokerConfig;
 use corelog_protocol::{ErrorCode, ShardId};
 use corelog_runtime::{
     AcceptedSocket, Connection as Socket, Event, Instant, Listener, Notify, ShutdownSignal,
-    SocketClass,
 };
 use corelog_shard::{
     ConnectionLimit, ConnectionPermit, ConnectionState, ListenerKind, MigratedConnection, Router,
@@ -318,7 +317,6 @@ impl<C: ProtocolConnection> Server<C> {
             if let Err(error) = socket.set_keepalive(server.options.keepalive) {
                 tracing::debug!(%error, "no keepalive");
             }
-            socket.size_buffers(SocketClass::Client);
             let mut new = NewConnection {
                 socket,
                 bytes_read,

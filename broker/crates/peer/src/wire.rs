@@ -84,8 +84,8 @@ pub(super) fn split(socket: Connection, unread: BytesMut) -> (Reader, WriteHalf)
     if let Err(error) = socket.set_keepalive(KEEPALIVE) {
         tracing::debug!(%error, "no keepalive");
     }
-    socket.size_buffers(SocketClass::Peer);
     let (socket, writer) = socket.split();
+    writer.size_buffers(SocketClass::Peer);
     (Reader { socket, unread }, writer)
 }
 

@@ -28,6 +28,7 @@ static THRESHOLD: AtomicU64 = AtomicU64::new(u64::MAX);
 // These have no destructors, so they never allocate.
 thread_local! {
     static BYTES_UNTIL_MEASUREMENT: Cell<u64> = const { Cell::new(0) };
+    static RELEASES_ALL: Cell<bool> = const { Cell::new(false) };
     static IS_ABOVE_THRESHOLD: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -49,7 +50,7 @@ impl<A: GlobalAlloc> ReleasingAllocator<A> {
     unsafe fn dealloc_large(&self, block: *mut u8, layout: Layout) {
         // SAFETY: the caller owns the block until it is freed, and does not read it again.
         unsafe {
-            if should_release(layout.size()) {
+            if RELEASES_ALL.get() || should_release(layout.size()) {
                 release_pages(NonNull::new_unchecked(block), layout.size());
             }
             self.0.dealloc(block, layout);
@@ -105,6 +106,14 @@ pub fn release_freed_memory_above(bytes: u64) {
     THRESHOLD.store(bytes, Ordering::Relaxed);
 }
 
+/// Makes a [`ReleasingAllocator`] keep no large block that `free` drops.
+pub(crate) fn releasing_freed_memory<T>(free: impl FnOnce() -> T) -> T {
+    let before = RELEASES_ALL.replace(true);
+    let result = free();
+    RELEASES_ALL.set(before);
+    result
+}
+
 /// The process's resident memory without mapped files. This allocates nothing.
 pub fn resident_bytes() -> Option<u64> {
     let file = rustix::fs::open(c"/proc/self/statm", OFlags::CLOEXEC, Mode::empty()).ok()?;
@@ -124,9 +133,10 @@ fn should_release(freed_bytes: usize) -> bool {
             .saturating_sub(freed_bytes as u64),
     );
     if BYTES_UNTIL_MEASUREMENT.get() == 0 && threshold != u64::MAX {
-        let headroom = threshold.saturating_sub(resident_bytes().unwrap_or(0));
-        IS_ABOVE_THRESHOLD.set(headroom == 0);
-        BYTES_UNTIL_MEASUREMENT.set(MIN_FREED_BYTES.max(headroom / HEADROOM_DIVISOR));
+        // This fails at the limit of open files, and the last measurement then stands.
+        let headroom = resident_bytes().map(|it| threshold.saturating_sub(it));
+        IS_ABOVE_THRESHOLD.set(headroom.map_or(IS_ABOVE_THRESHOLD.get(), |it| it == 0));
+        BYTES_UNTIL_MEASUREMENT.set(MIN_FREED_BYTES.max(headroom.unwrap_or(0) / HEADROOM_DIVISOR));
     }
     IS_ABOVE_THRESHOLD.get()
 }

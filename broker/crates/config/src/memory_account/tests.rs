@@ -74,3 +74,12 @@ fn caches_may_grow_to_half_of_the_memory_unless_somebody_set_the_shards() {
     let explicit = [("shard.memory.bytes", "256 MiB")];
     assert_eq!(account(64 << 30, &explicit).cache_extension(), 0);
 }
+
+#[test]
+fn a_generous_limit_for_tiering_takes_nothing_from_the_shards() {
+    let shards = |settings: &[_]| {
+        let account = MemoryAccount::new(&set(settings), 2 << 30, 8);
+        (account.shards, account.fitted.shard_memory)
+    };
+    assert_eq!(shards(&[("remote.log.memory.bytes", "1 GiB")]), shards(&[]));
+}

@@ -16,7 +16,9 @@ use bytes::BytesMut;
 use corelog_metadata::MetadataImage;
 use corelog_protocol::ShardId;
 use corelog_protocol::kafka::KafkaApi;
-use corelog_runtime::{Connection as Socket, Instant, WriteHalf, sleep, timeout, turn_time};
+use corelog_runtime::{
+    Connection as Socket, Instant, SocketClass, WriteHalf, sleep, timeout, turn_time,
+};
 use corelog_shard::{ConnectionPermit, ListenerKind};
 use corelog_telemetry::metrics::RequestKind;
 use futures_util::future::maybe_done;
@@ -126,6 +128,7 @@ impl ProtocolConnection for Connection {
             self.flow.handshake_done();
         }
         let (read_half, write_half) = socket.split();
+        write_half.size_buffers(SocketClass::Client);
         let budget = Rc::clone(&self.server.receive_budget);
         let receiver = Receiver::new(Rc::clone(&self.flow), budget, frames, read_half);
         self.serve(receiver, write_half, permit).await;

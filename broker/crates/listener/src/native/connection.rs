@@ -18,7 +18,7 @@ use corelog_peer::PeerAcceptor;
 use corelog_protocol::ShardId;
 use corelog_protocol::native::messages::GoodbyePush;
 use corelog_protocol::native::{ApiKey, FRAME_HEADER_BYTES, FrameHeader, FrameKind};
-use corelog_runtime::{AcceptedSocket, Connection as Socket, Instant, WriteHalf};
+use corelog_runtime::{AcceptedSocket, Connection as Socket, Instant, SocketClass, WriteHalf};
 use corelog_shard::{ConnectionPermit, FetchSession, ListenerKind, MigratedConnection, Reader};
 use corelog_telemetry::metrics::RequestKind;
 use futures_util::future::maybe_done;
@@ -153,6 +153,7 @@ impl ProtocolConnection for Connection {
             let sending = write_half.write_all(&rejection);
             let _ = corelog_runtime::timeout(CLOSE_TIMEOUT, sending).await;
         }
+        write_half.size_buffers(SocketClass::Client);
         self.serve(receiver, write_half).await;
         drop(permit);
     }

@@ -3,8 +3,8 @@
 //! Linux grows each buffer to several MiB, and bounds their sum by the machine's memory, not by the
 //! container's. So the sockets of a class share a budget. A task measures them in turn, which costs
 //! reads and writes nothing. `SO_SNDBUF` and `SO_RCVBUF` end the kernel's tuning for good. Therefore
-//! `TCP_NOTSENT_LOWAT` limits what waits to be sent, and only a receive buffer that has outgrown its
-//! share gets a fixed size.
+//! `TCP_NOTSENT_LOWAT` limits what waits to be sent, and a receive buffer that has outgrown its
+//! share gets a fixed size only if memory is short.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -13,7 +13,7 @@ use std::path::Path;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use super::Connection;
+use super::WriteHalf;
 use super::stream::{Stream, Transport};
 use crate::real::TcpStream;
 use crate::resource_limits::machine_memory;
@@ -31,6 +31,9 @@ const MIN_SHARES: usize = 8;
 const MIN_UNSENT_BYTES: usize = 32 << 10;
 /// A new socket's size. With less, the kernel would drop bytes that its first window has allowed.
 const MIN_RECEIVE_BYTES: usize = 128 << 10;
+/// What `SO_RCVBUF` gives at most with the usual `net.core.rmem_max`. Fixing a buffer may therefore
+/// cost it the part of its share above this.
+const USUAL_MAX_RECEIVE_BYTES: usize = 416 << 10;
 
 thread_local! {
     static BUFFERS: RefCell<Weak<SocketBuffers>> = const { RefCell::new(Weak::new()) };
@@ -67,7 +70,7 @@ impl SocketBuffers {
         machine_memory(Path::new("/")) / 10
     }
 
-    /// Makes [`Connection::size_buffers`] work on this thread, until the task is dropped.
+    /// Makes [`WriteHalf::size_buffers`] work on this thread, until the task is dropped.
     pub fn start(clients: SocketBufferOptions, peers: SocketBufferOptions) -> Task<()> {
         let buffers = Rc::new(Self {
             classes: [clients, peers].map(|options| Class {
@@ -102,12 +105,12 @@ impl SocketBuffers {
     }
 }
 
-impl Connection {
+impl WriteHalf {
     /// Applies this thread's options for `class`, if it has any.
     #[doc(hidden)]
     pub fn size_buffers(&self, class: SocketClass) {
         if let Some(buffers) = BUFFERS.with_borrow(Weak::upgrade) {
-            match buffers.classes[class as usize].add(&self.stream) {
+            match buffers.classes[class as usize].add(&self.0) {
                 Ok(true) => buffers.has_sockets.set(),
                 Ok(false) => {}
                 Err(error) => tracing::debug!(%error, "cannot size a socket's buffers"),
@@ -192,13 +195,19 @@ impl Class {
             tcp.limit_unsent(share.max(MIN_UNSENT_BYTES))?;
         }
         let (memory, share) = (tcp.memory()?, share.max(MIN_RECEIVE_BYTES));
+        self.record(socket, memory.held);
+        let is_short = share <= USUAL_MAX_RECEIVE_BYTES
+            || self
+                .options
+                .budget
+                .is_some_and(|it| self.held_bytes.get() > it / 2);
         if self.options.receive_bytes.is_none()
-            && (memory.receive_limit > share || has_changed && socket.has_fixed_receive_buffer)
+            && (is_short && memory.receive_limit > share
+                || has_changed && socket.has_fixed_receive_buffer)
         {
             tcp.set_receive_buffer(share / 2)?;
             socket.has_fixed_receive_buffer = true;
         }
-        self.record(socket, memory.held);
         Ok(())
     }
 

@@ -253,7 +253,7 @@ impl AssembledNode {
         }
     }
 
-    /// Without this, the shards leave their sockets' buffers as they are.
+    /// Without this, the shards leave their sockets' buffers as they are, and take no spare memory.
     pub(super) fn use_memory_account(&mut self, account: &MemoryAccount) {
         for shard in &mut self.shards {
             shard.memory_account = Some(account.clone());

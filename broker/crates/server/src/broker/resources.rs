@@ -20,7 +20,8 @@ use corelog_listener::{FileBudget, ListenerOptions, max_pending_rejections};
 use corelog_log::{LogOptions, ShardLog};
 use corelog_runtime::{
     ResourceLimits, SocketBufferOptions, SocketBuffers, SpareMemory, Task, available_cpus,
-    open_descriptors, raise_open_files_limit, release_freed_memory_above, use_small_pages,
+    open_descriptors, raise_open_files_limit, release_freed_memory_above, resident_bytes,
+    use_small_pages,
 };
 
 use crate::http::max_http_connections;
@@ -258,13 +259,20 @@ impl Files {
     }
 }
 
-/// Lets the cache of one of `shards` take up to `max_bytes` of this machine's spare memory.
-pub(super) fn extend_cache(log: &ShardLog, max_bytes: usize, shards: u16) {
-    let spare = SpareMemory::of_this_process();
-    log.extend_cache(max_bytes, move || match spare.measure() {
+/// Lets a shard's cache take up to `max_bytes` of this machine's spare memory.
+pub(super) fn extend_cache(log: &ShardLog, max_bytes: usize, account: &MemoryAccount) {
+    let (spare, shards) = (SpareMemory::of_this_process(), account.shards() as i64);
+    // The cache must not make the allocator release the buffers of produces.
+    let ceiling = (account.release_threshold() / 16 * 15) as i64;
+    let measure = move || {
+        spare
+            .measure()
+            .min(ceiling - resident_bytes().unwrap_or(0) as i64)
+    };
+    log.extend_cache(max_bytes, move || match measure() {
         // This shard may be the only one that has anything to give back.
         short @ ..0 => short,
-        spare => spare / SPARE_MEMORY_DIVISOR / i64::from(shards),
+        spare => spare / SPARE_MEMORY_DIVISOR / shards,
     });
 }
 

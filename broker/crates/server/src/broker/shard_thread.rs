@@ -177,7 +177,9 @@ async fn run_unboxed(
         flushed,
         restart,
     } = setup;
-    let _sizing = memory_account.map(|it| size_socket_buffers(&config, &it));
+    let _sizing = memory_account
+        .as_ref()
+        .map(|it| size_socket_buffers(&config, it));
     let mut options = ListenerOptions::from(&*config);
     options.tls = tls.ports;
     options.certificate_reloads = tls.reloads;
@@ -228,8 +230,8 @@ async fn run_unboxed(
         if let Some(rate) = config.log_cleaner_io_max_bytes_per_second {
             log.limit_compaction(rate.get(), Arc::clone(&found.compaction_limiter));
         }
-        if cache_extension > 0 {
-            extend_cache(&log, cache_extension, shards);
+        if let Some(account) = memory_account.as_ref().filter(|_| cache_extension > 0) {
+            extend_cache(&log, cache_extension, account);
         }
         let mut parts = ShardParts {
             id,

@@ -136,11 +136,11 @@ impl StatsCollector {
         Some(cluster)
     }
 
-    /// `None` during startup, when the ACL mode is not known.
     pub(super) fn memory(&self) -> Option<MemoryStats> {
         self.ask.memory()
     }
 
+    /// `None` during startup, when the ACL mode is not known.
     pub(super) fn ports(&self) -> Option<PortStats> {
         self.ask.ports().filter(|_| self.start.is_over())
     }

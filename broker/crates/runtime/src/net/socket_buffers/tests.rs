@@ -1,6 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::*;
+use crate::Connection;
 use crate::net::tests::{on_executor, pair};
 
 fn tcp(connection: &Connection) -> &TcpStream {
@@ -27,7 +28,9 @@ fn explicit_sizes_apply_to_their_class_whatever_the_budget() {
         let _sizing = SocketBuffers::start(options(70_000), options(90_000));
         for (class, bytes) in [(SocketClass::Client, 70_000), (SocketClass::Peer, 90_000)] {
             let (_client, server) = pair().await;
-            server.size_buffers(class);
+            let (reader, writer) = server.split();
+            writer.size_buffers(class);
+            let server = reader.unsplit(writer).unwrap();
             let sizes =
                 tcp(&server).with_socket(|it| [it.send_buffer_size(), it.recv_buffer_size()]);
             assert_eq!(sizes.map(Result::unwrap), [2 * bytes, 2 * (bytes + 1000)]);
