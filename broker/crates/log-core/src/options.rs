@@ -74,7 +74,7 @@ impl JournalOptions {
     #[doc(hidden)]
     #[inline]
     pub fn max_copied_bytes(&self) -> usize {
-        self.group_inline_bytes()
+        (2 * GROUP_INLINE_BYTES).min(self.quarter_file())
     }
 
     /// The size of the page cache ring before it has grown.

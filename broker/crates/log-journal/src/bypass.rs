@@ -60,6 +60,8 @@ struct Threshold {
     /// The fewest bytes that bypass.
     bytes: u64,
     includes_small_chunks: bool,
+    /// The extent also has the new bytes of its first block, so the journal need not carry them.
+    may_begin_in_block: bool,
 }
 
 impl BypassRule {
@@ -95,15 +97,18 @@ impl BypassRule {
         Threshold {
             bytes: bytes.min(self.max),
             includes_small_chunks: pending >= backlog,
+            may_begin_in_block: false,
         }
     }
 
     /// The threshold after an extended deferral, which has collected all that it can.
-    fn extended_threshold(self, pending: u64, least: u64) -> Threshold {
+    fn extended_threshold(self, pending: u64, resources: &Resources) -> Threshold {
+        let least = resources.commit_queue.min_extended_extent();
         Threshold {
             // The first chunk may be unable to bypass, and the others then still should.
             bytes: (least / 2).min(self.max),
             includes_small_chunks: pending >= least,
+            may_begin_in_block: resources.copies.has_level_7.get(),
         }
     }
 
@@ -140,15 +145,17 @@ pub(super) fn take_from(
     );
     let was_extended = (state.ticket()).is_some_and(|it| resources.commit_queue.was_extended(it));
     let threshold = match was_extended {
-        true => group
-            .bypass_rule
-            .extended_threshold(pending, resources.commit_queue.min_extended_extent()),
+        true => group.bypass_rule.extended_threshold(pending, resources),
         false => group.bypass_rule.threshold(id, pending, was_deferred),
     };
     if threshold.includes_small_chunks {
         state.split_partial_block();
     }
     let first_offset = journal_position.end_offset();
+    if group.may_wait {
+        group.may_wait =
+            pending > 0 && state.uncopied().is_empty() && state.config().flush_interval.is_none();
+    }
     let mut takes_bytes = false;
     while journal_position.cursor() < log_end {
         // A group takes all that has a copy, also beyond a roll.
@@ -173,7 +180,7 @@ pub(super) fn take_from(
     state.set_queued(!takes_all);
     log.apply_flush_deadline(state.log_end(), takes_all);
     if takes_bytes && log.awaits_flush_from(state, first_offset) {
-        group.has_fsync_waiters = true;
+        (group.has_fsync_waiters, group.may_wait) = (true, false);
         if pending < MIN_DEFERRED_EXTENT {
             let bypassing = group.bypassing[first_bypassing..].iter();
             group.small_appends.bypassed += bypassing.map(BypassWrite::bytes).sum::<u64>();
@@ -262,7 +269,7 @@ fn push_log_start(
             ..EntryHeader::of(EntryKind::LogStart, id)
         };
         group.builder.push(log_start, None);
-        group.wants_flush = true;
+        (group.wants_flush, group.may_wait) = (true, false);
     }
     starts_later
 }
@@ -295,9 +302,9 @@ fn may_bypass(state: &LogState, chunk: &Chunk, at: u64, threshold: Threshold) ->
 }
 
 /// The cursor at which a bypassing chunk's extent starts. The journal carries the bytes before it.
-fn bypass_start(chunk: &Chunk, at: u64) -> u64 {
-    if chunk.start >= at {
-        chunk.start
+fn bypass_start(chunk: &Chunk, at: u64, threshold: Threshold) -> u64 {
+    if chunk.start >= at || threshold.may_begin_in_block {
+        chunk.start.max(at)
     } else {
         chunk.start + BLOCK as u64
     }
@@ -329,7 +336,7 @@ fn next_slice(
             while let Some(chunk) = chunks.next_if(|chunk| chunk.end() <= batch.end()) {
                 segment_end = chunk.end();
                 if bypassing && may_bypass(state, chunk, at, threshold) {
-                    bypassed += chunk.end() - bypass_start(chunk, at);
+                    bypassed += chunk.end() - bypass_start(chunk, at, threshold);
                 }
             }
             if chunks.peek().is_none() && segment_end < batch.end() {
@@ -426,14 +433,15 @@ fn push_entries(
                 write.chunks.push(next.slice(0, next.len()));
                 write.cursors.end = next.end();
             }
-            let extent = bypass_start(chunk, range.start)..write.cursors.end;
+            let extent = bypass_start(chunk, range.start, threshold)..write.cursors.end;
             // The journal carries all of a lone one-block chunk that began in an earlier group.
             if extent.is_empty() {
                 continue;
             }
             push_inline(carried_to..extent.start, group);
             carried_to = extent.end;
-            let data_crc = extent_checksum(tail, &extent);
+            let first_block = extent.start - position_of(extent.start) % BLOCK as u64;
+            let data_crc = extent_checksum(tail, &(first_block..extent.end));
             let header = entry(EntryKind::Extent, &extent, data_crc);
             let bytes: usize = write.chunks.iter().map(|it| it.len()).sum();
             assert_extent(&header, write.position..write.position + bytes as u64);

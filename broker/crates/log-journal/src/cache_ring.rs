@@ -237,7 +237,7 @@ impl CacheRing {
             && self.slow_until - turn_time() <= SLOW_BURST * SLOW_TIME_DIVISOR
             && !state.is_deleted()
             && (!state.has_unjournaled_roll()
-                || self.resources.copies.may_grow.get() && state.may_copy_roll())
+                || self.resources.copies.has_level_7.get() && state.may_copy_roll())
             && state.copied_bytes() + bytes as u64 <= limit
             && space_for(ENTRY_HEADER_BYTES + bytes) <= self.part_bytes
     }

@@ -6,6 +6,8 @@
 //! it was submitted. A log's positions advance in group order, so an acknowledged offset implies
 //! all lower ones.
 
+mod gaps;
+
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -37,8 +39,9 @@ const EAGER_BYTES: usize = 256 << 10;
 /// A group that was formed and is not yet fsynced.
 struct Group {
     sequence: u64,
-    /// When its write began.
+    /// When it was ready to be written, and when its latest write went to the device.
     began: Instant,
+    submitted: Instant,
     bytes: u64,
     /// Those of its bytes that went to the journal.
     journal_bytes: u64,
@@ -70,6 +73,8 @@ pub struct GroupCommitter {
     groups: RefCell<VecDeque<Group>>,
     /// The sequences of the groups that require an fsync.
     wanting_flush: RefCell<VecDeque<u64>>,
+    /// The sequence of the last group whose operations must not wait for [gaps].
+    last_urgent: Cell<u64>,
     /// The number of group writes in flight.
     writing: Cell<usize>,
     /// When the last group began, and its size in the journal.
@@ -98,6 +103,7 @@ impl GroupCommitter {
             files: Rc::clone(files),
             progress,
             groups: RefCell::default(),
+            last_urgent: Cell::new(0),
             writing: Cell::new(0),
             last_group: Cell::new(None),
             turn: Cell::new(None),
@@ -113,7 +119,7 @@ impl GroupCommitter {
     pub fn stalled_for(&self) -> Duration {
         let groups = self.groups.borrow();
         let unwritten = groups_after(&groups, self.written.get()).next();
-        let began = unwritten.map(|group| group.began).into_iter();
+        let began = unwritten.map(|group| group.submitted).into_iter();
         let oldest = began.chain(self.flush_began.get()).min();
         oldest.map_or(Duration::ZERO, |began| now() - began)
     }
@@ -121,7 +127,7 @@ impl GroupCommitter {
     pub fn take_disk_activity(&self) -> DiskActivity {
         let groups = self.groups.borrow();
         let unwritten = groups_after(&groups, self.written.get()).next();
-        let (write, fsync) = (unwritten.map(|it| it.began), self.flush_began.get());
+        let (write, fsync) = (unwritten.map(|it| it.submitted), self.flush_began.get());
         self.disk_times.take(&self.resources.stats(), write, fsync)
     }
 
@@ -251,7 +257,9 @@ impl GroupCommitter {
         } = &*self.resources;
         let (writing, bytes) = (self.writing.get(), commit_queue.queued_bytes());
         let fsync = self.flush_began.get();
-        let may_write = writing == 0 || writing < GROUPS_IN_FLIGHT && bytes >= EAGER_BYTES;
+        // Writes that wait for gaps hold no group back.
+        let is_eager = || bytes >= EAGER_BYTES || self.last_urgent.get() <= self.written.get();
+        let may_write = writing == 0 || writing < GROUPS_IN_FLIGHT && is_eager();
         if !commit_queue.has_work()
             || !may_write
             || fsync.is_some_and(|it| disk.waits_for_fsync(it))
@@ -346,12 +354,16 @@ impl GroupCommitter {
         if group.wants_flush {
             self.wanting_flush.borrow_mut().push_back(group.sequence);
         }
+        if !group.may_wait {
+            self.last_urgent.set(group.sequence);
+        }
         let began = now();
         let is_background = !group.partitions.is_empty()
             && (group.partitions.iter()).all(|it| it.log.is_catching_up.get());
         self.groups.borrow_mut().push_back(Group {
             sequence: group.sequence,
             began,
+            submitted: began,
             bytes: buffer.len() as u64
                 + group.bypassing.iter().map(BypassWrite::bytes).sum::<u64>(),
             is_gathered,
@@ -384,6 +396,9 @@ impl GroupCommitter {
     ) {
         // Report a failure immediately, but wait for all writes, because their buffers are in use.
         let journal_write = async {
+            if self.may_wait() {
+                self.wait_to_write(sequence).await;
+            }
             let bytes = buffer.len() as u64;
             let (file, disk_space) = (&slot.journal.file, &self.resources.disk_space);
             let write = || file.write_append_buffer_at(&buffer, slot.position);
@@ -403,7 +418,7 @@ impl GroupCommitter {
             }
         };
         let segment_writes = join_all(bypassing.iter().map(|write| async {
-            let written = self.write_to_segment(write).await;
+            let written = self.write_to_segment(sequence, write).await;
             write.log.bypass_ended(&write.cursors, written.is_ok());
             if let Err(failure) = written {
                 self.resources.fail(failure);
@@ -422,10 +437,13 @@ impl GroupCommitter {
         self.resources.commit_queue.group_written();
     }
 
-    async fn write_to_segment(&self, write: &BypassWrite) -> Result<(), LogFailure> {
+    async fn write_to_segment(&self, sequence: u64, write: &BypassWrite) -> Result<(), LogFailure> {
         let failed = |error| LogFailure::new("write", write.segment.path(), &error);
         let file = write.segment.file(&self.resources.storage).await;
         let file = file.map_err(failed)?;
+        if self.may_wait() {
+            self.wait_to_write(sequence).await;
+        }
         let io = async {
             match &write.chunks[..] {
                 [only] => file.write_slice_at(only.clone(), write.position).await,
@@ -460,7 +478,7 @@ impl GroupCommitter {
         let group = group.expect("a group is not fsynced during its write");
         assert!(!group.is_written, "a group is written once");
         group.is_written = true;
-        self.disk_times.writes.add(group.began.elapsed());
+        self.disk_times.writes.add(group.submitted.elapsed());
         let prefix = groups_after(&groups, self.written.get()).take_while(|it| it.is_written);
         self.written.get() + prefix.count() as u64
     }
@@ -519,6 +537,12 @@ impl GroupCommitter {
                 commit_queue.flush_work().await;
                 continue;
             }
+            if self.may_wait()
+                && let Err(failure) = self.sync_segments_in_gaps(written).await
+            {
+                self.resources.fail(failure);
+                return;
+            }
             let started = now();
             self.flush_began.set(Some(started));
             resources.disk.scheduler().fsync_began();
@@ -538,7 +562,6 @@ impl GroupCommitter {
             }
             self.flush_began.set(None);
             self.disk_times.fsyncs.add(took);
-            resources.count_fsync(took);
             self.resources.flush_times.observe(took);
             let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
             self.resources.count(|stats| {
@@ -551,6 +574,10 @@ impl GroupCommitter {
                 let through = groups.partition_point(|group| group.sequence <= written);
                 groups.drain(..through).collect()
             };
+            // The fsyncs of many segments must not pass for one slow operation.
+            let one_by_one = flushed.iter().filter(|it| !it.is_gathered);
+            let segments = one_by_one.map(|it| it.files.segments().len() as u32);
+            resources.count_fsync(took / segments.fold(1, u32::max));
             assert!(
                 commit_queue.flushed() + flushed.len() as u64 == written,
                 "an fsync covers all groups since the previous one"
@@ -601,7 +628,7 @@ impl GroupCommitter {
             }
         }
         let Resources { disk, storage, .. } = &*self.resources;
-        if is_gathered && files.segments() > 0 {
+        if is_gathered && !files.segments().is_empty() {
             wait_for_other_shards(disk).await;
         }
         let _in_flight = is_gathered.then(|| disk.scheduler().gathered_commits().begin_fsync());
@@ -609,7 +636,7 @@ impl GroupCommitter {
         let sync = async {
             let synced = files.sync(storage, is_gathered).await;
             // Each segment had metadata to write.
-            disk.count(files.segments() as u64, 0);
+            disk.count(files.segments().len() as u64, 0);
             synced
         };
         disk.run(IoKind::Fsync, bytes, sync).await

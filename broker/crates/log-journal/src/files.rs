@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_log_core::paths::ShardFile;
-use corelog_log_core::resources::Resources;
+use corelog_log_core::resources::{JOURNAL_BYTES, Resources};
 use corelog_log_core::{JournalOptions, LogError, LogFailure};
 use corelog_protocol::ShardId;
 use corelog_runtime::{BLOCK, Device, File, Notify, OpenMode, Storage, is_full, sleep};
@@ -277,10 +277,12 @@ impl JournalFiles {
         })
     }
 
+    /// What commits can still use. They stop where the largest group would not fit.
     fn free_bytes(&self) -> u64 {
         let full = self.files_in_use().max(1) as u64 - 1;
         let others = self.allocated_files.get() as u64 - 1;
-        (others - full) * self.file_bytes + self.file_bytes - self.position.get()
+        let unused = (others - full) * self.file_bytes + self.file_bytes - self.position.get();
+        unused.saturating_sub(self.file_bytes.min(JOURNAL_BYTES as u64))
     }
 
     /// Assigns the next group its location. Returns `None` if no file is free.

@@ -302,7 +302,7 @@ pub struct EntryHeader {
     /// The log start offset as of this entry. Every append repeats it, so that losing one entry
     /// does not move it back.
     pub log_start: Offset,
-    /// CRC-32C of the described bytes of an extent; zero where the group's checksum covers them.
+    /// CRC-32C of the blocks of an extent; zero where the group's checksum covers them.
     pub data_crc: u32,
 }
 

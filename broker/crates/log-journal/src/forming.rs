@@ -66,6 +66,8 @@ pub(super) struct FormingGroup {
     pub(super) wants_flush: bool,
     /// The group has transactional records, or records of a topic with `sync` durability.
     pub(super) has_fsync_waiters: bool,
+    /// No request waits for the group, and its device seeks. So its operations wait for gaps.
+    pub(super) may_wait: bool,
     /// The group has records that were deferred.
     pub(super) has_deferred: bool,
     /// Keep the ring's copies of its records until it is written.
@@ -116,6 +118,7 @@ impl FormingGroup {
             partitions: Vec::with_capacity(commit_queue.queued_logs().min(RESERVED_PARTITIONS)),
             wants_flush: false,
             has_fsync_waiters: false,
+            may_wait: resources.disk.seek_time().is_some(),
             has_deferred: false,
             pins: Vec::new(),
             bytes: 0,
@@ -139,7 +142,10 @@ impl FormingGroup {
             let Some(log) = log.filter(|log| log.is_open()) else {
                 continue;
             };
-            if log.state().copied_bytes() > group.inline_capacity() as u64 {
+            // A log's copies are smaller than a gathered group, so an empty group can take them.
+            if log.state().copied_bytes() > group.inline_capacity() as u64
+                && !group.builder.is_empty()
+            {
                 commit_queue.unpop(queued);
                 break;
             }
@@ -153,6 +159,7 @@ impl FormingGroup {
     }
 
     fn push_control_entry(&mut self, note: ControlEntry) {
+        self.may_wait &= matches!(note, ControlEntry::Block { .. });
         let (header, bytes) = match note {
             ControlEntry::EndOfGroup => {
                 self.is_ended = true;

@@ -108,15 +108,15 @@ pub(super) fn assert_extent(extent: &EntryHeader, write: Range<u64>) {
     const BLOCK_BYTES: u64 = BLOCK as u64;
     let (start, end) = (extent.position, extent.position + u64::from(extent.length));
     assert!(
-        start.is_multiple_of(BLOCK_BYTES),
-        "an extent begins at a block"
+        write.start.is_multiple_of(BLOCK_BYTES),
+        "an extent's write begins at a block"
     );
     assert!(
         end.is_multiple_of(BLOCK_BYTES),
-        "an extent has whole blocks"
+        "an extent ends with a block"
     );
     assert!(
-        matches!(start.checked_sub(write.start), Some(0 | BLOCK_BYTES)),
+        matches!(start.checked_sub(write.start), Some(0..=BLOCK_BYTES)),
         "an extent's write begins at most one block earlier"
     );
     assert!(write.end == end, "an extent ends with its write");

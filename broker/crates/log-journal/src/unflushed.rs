@@ -37,13 +37,18 @@ impl UnsyncedFiles {
     }
 
     /// The segments that need an fsync.
-    pub(super) fn segments(&self) -> usize {
-        self.segments.len()
+    pub(super) fn segments(&self) -> &[Rc<Segment>] {
+        &self.segments
     }
 
     /// The journal files that need an fsync, beyond the first.
     pub(super) fn further_journals(&self) -> usize {
         self.journals.len().saturating_sub(1)
+    }
+
+    /// Leaves out a segment that was fsynced after the writes.
+    pub(super) fn remove(&mut self, segment: &Rc<Segment>) {
+        self.segments.retain(|it| !Rc::ptr_eq(it, segment));
     }
 
     pub(super) fn add(&mut self, other: &Self) {

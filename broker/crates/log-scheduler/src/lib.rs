@@ -107,6 +107,8 @@ pub struct DiskScheduler {
     commits: RateLimiter,
     /// The time of all shards' operations on a device that seeks.
     seeks: RateLimiter,
+    /// When work that waited for a gap on such a device last found one.
+    last_gap: AtomicU64,
     /// Background I/O yields to commits until then.
     yields_until: AtomicU64,
     /// Bytes written since the last fsync began.
@@ -190,6 +192,7 @@ impl DiskScheduler {
             }),
             commits: RateLimiter::default(),
             seeks: RateLimiter::default(),
+            last_gap: AtomicU64::new(0),
             yields_until: AtomicU64::new(0),
             unsynced_bytes: AtomicU64::new(0),
             latency_limit: LatencyLimit {

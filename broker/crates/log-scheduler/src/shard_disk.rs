@@ -117,13 +117,13 @@ impl ShardDisk {
         &self.scheduler
     }
 
-    /// Bounds `class` together with all other users of `limiter`.
     /// This shard's part of a rate that is meant for the whole disk.
     #[inline]
     pub fn share_of(&self, rate: f64) -> f64 {
         rate / self.scheduler.shards.load(Relaxed) as f64
     }
 
+    /// Bounds `class` together with all other users of `limiter`.
     pub fn set_limit(&self, class: IoClass, bytes_per_second: u64, limiter: Arc<RateLimiter>) {
         let limit = (bytes_per_second.max(1) as f64, limiter);
         self.classes[class as usize].limit.replace(Some(limit));
@@ -245,13 +245,32 @@ impl ShardDisk {
         }
     }
 
+    /// The time of an operation, if the device seeks.
+    #[inline]
+    pub fn seek_time(&self) -> Option<Duration> {
+        self.shortest.get().filter(|it| *it >= MIN_SEEK)
+    }
+
+    /// The bytes that cost as much as an operation, by a limit of IOPS or by the time of a seek.
+    pub fn bytes_per_operation(&self) -> u64 {
+        let seek = self.seek_time().unwrap_or_default();
+        let by_seek = (seek.as_secs_f64() * self.scheduler.bandwidth()) as u64;
+        by_seek.max(self.scheduler.bytes_per_operation())
+    }
+
     /// On a device that seeks, waits until it has served what all shards have asked of it, and
     /// reserves it for `operations` that can wait.
     pub async fn wait_for_gap(&self, operations: u32, is_urgent: impl Fn() -> bool) {
-        let asked = now();
+        let scheduler = &self.scheduler;
+        let asked = scheduler.nanos(now());
         loop {
-            let busy = self.scheduler.seeks.debt(now());
-            if busy.is_zero() || asked.elapsed() >= MAX_GAP_WAIT || is_urgent() {
+            let (busy, at) = (scheduler.seeks.debt(now()), scheduler.nanos(now()));
+            if busy.is_zero() && self.seek_time().is_some() {
+                scheduler.last_gap.store(at, Relaxed);
+            }
+            // A gap that other work has taken shows that commits leave some.
+            let without_gap = at.saturating_sub(asked.max(scheduler.last_gap.load(Relaxed)));
+            if busy.is_zero() || Duration::from_nanos(without_gap) >= MAX_GAP_WAIT || is_urgent() {
                 return self.reserve_seeks(operations, now());
             }
             sleep_until(now() + busy.min(LONGEST_SLEEP)).await;
@@ -261,7 +280,7 @@ impl ShardDisk {
     /// On a device that seeks, reserves it for `operations` without waiting for a gap.
     #[inline]
     pub fn reserve_seeks(&self, operations: u32, now: Instant) {
-        if let Some(seek) = self.shortest.get().filter(|it| *it >= MIN_SEEK) {
+        if let Some(seek) = self.seek_time() {
             let (seeks, time) = (&self.scheduler.seeks, seek * operations);
             seeks.reserve(time.div_f64(MAX_UTILIZATION), Duration::ZERO, now);
             seeks.limit_debt(MAX_GAP_WAIT, now);

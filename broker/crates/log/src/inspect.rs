@@ -406,7 +406,7 @@ pub struct JournalEntry {
     pub next_offset: Offset,
     /// The log start when it was written.
     pub log_start: Offset,
-    /// CRC-32C of an extent's bytes.
+    /// CRC-32C of an extent's blocks.
     pub data_crc: u32,
 }
 

@@ -337,12 +337,12 @@ impl ShardLog {
         self.resources().copies.is_enabled.set(true);
     }
 
-    /// Lets the page cache ring grow, and hold rolls. Brokers below feature level 7 replay only its
-    /// first 64 MiB.
+    /// Lets the page cache ring grow and hold rolls, and extents begin within a block. Brokers below
+    /// feature level 7 cannot replay those.
     #[doc(hidden)]
     pub fn let_cache_ring_grow(&self) {
         let resources = self.resources();
-        if !resources.copies.may_grow.replace(true) {
+        if !resources.copies.has_level_7.replace(true) {
             let bytes = RING_GROWTH * resources.options.journal.ring_bytes();
             resources.commit_queue.set_max_ring_bytes(bytes);
         }

@@ -43,7 +43,7 @@ impl PartitionLog {
             let may_extend = durability == Durability::Written && state.flush_interval().is_none();
             state.defer(commit_queue.defer(self.this.clone(), may_extend));
         }
-        let bytes_per_operation = || resources.disk.scheduler().bytes_per_operation();
+        let bytes_per_operation = || resources.disk.bytes_per_operation();
         match state.ticket() {
             Some(ticket) => commit_queue.add_deferred(ticket, bytes, bytes_per_operation),
             None => self.enqueue_commit(state, bytes),

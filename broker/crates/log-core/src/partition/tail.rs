@@ -93,7 +93,7 @@ impl MemoryPlan {
     /// An upper bound of the memory for appending `length` bytes to any tail.
     pub(crate) fn max_bytes_for(length: usize) -> usize {
         match length {
-            ..LARGE_APPEND => (length + BLOCK).next_multiple_of(SMALL_CHUNK),
+            ..LARGE_APPEND => BLOCK + length.next_multiple_of(SMALL_CHUNK),
             _ => (length + BLOCK).next_multiple_of(BLOCK),
         }
     }
@@ -285,10 +285,14 @@ impl Tail {
                 left = left.saturating_sub(last.spare_capacity());
             }
         }
+        // If a checkpoint writes the block that an extent has left, all of its chunk is journaled.
+        let follows_extent =
+            replaces_last && self.chunks.back().is_some_and(|it| it.written_out == 0);
         let mut sizes = Vec::new();
         while left > 0 {
             let size = match length {
                 _ if was_idle && left <= BLOCK => BLOCK,
+                ..LARGE_APPEND if follows_extent && sizes.is_empty() => BLOCK,
                 ..LARGE_APPEND => SMALL_CHUNK,
                 _ if left < BLOCK => BLOCK,
                 _ => (left - left % BLOCK).min(largest_chunk),
@@ -393,8 +397,9 @@ impl Tail {
     /// Closes the last chunk after its whole blocks, so that it can be written in place. The rest
     /// moves to a compact chunk.
     pub fn split_partial_block(&mut self) {
-        let is_splittable =
-            |it: &&mut Chunk| !it.is_full() && it.len() >= BLOCK && it.written_out == 0;
+        let is_splittable = |it: &&mut Chunk| {
+            !it.is_full() && it.len() > 0 && it.capacity() > BLOCK && it.written_out == 0
+        };
         let Some(last) = self.chunks.back_mut().filter(is_splittable) else {
             return;
         };
@@ -405,6 +410,9 @@ impl Tail {
         });
         last.shorten_to(last.len() - begun);
         last.size = nominal_size(last.len());
+        if last.len() == 0 {
+            self.chunks.pop_back();
+        }
         self.chunks.extend(rest);
     }
 

@@ -23,7 +23,10 @@ const WRITERS: usize = 8;
 /// How often memory is reclaimed from all logs under memory pressure. Reads and truncations keep
 /// adding some.
 const RELEASE_INTERVAL: Duration = Duration::from_millis(100);
-/// The backup of a block waits this long to share a commit.
+/// A smaller write-out counts as this much, or hundreds of single blocks would be written at once.
+const MIN_PACED_BYTES: usize = 16 << 10;
+/// The backup of a block waits this long to share a commit, or for a usual deferral where the
+/// device seeks.
 const BACKUP_LINGER: Duration = Duration::from_millis(100);
 
 /// Writes out queued logs and reclaims memory, until the logs stop.
@@ -152,7 +155,9 @@ impl PartitionLog {
         until: u64,
     ) -> Result<(), LogFailure> {
         assert!(self.writing.available() == 0, "the write lock is held");
-        let bytes = self.state().write_out_bytes();
+        // A checkpoint spreads its logs itself.
+        let least = MIN_PACED_BYTES * usize::from(mode == WriteOutMode::WholeBlocks);
+        let bytes = self.state().write_out_bytes().max(least as u64);
         let mut turn = self.resources.reserve_write_out(bytes);
         // Set once the next write has had its turn.
         let mut most = None;
@@ -180,10 +185,10 @@ impl PartitionLog {
             }
             if most.take().is_none() {
                 drop(write);
-                most = Some(turn.next_write().await);
+                most = Some(turn.next_write(|| self.is_going_away()).await);
                 continue;
             }
-            turn.wrote(write.length);
+            turn.wrote(write.length.max(least));
             self.write(&write).await?;
             if mode == WriteOutMode::WholeBlocks && turn.has_small_rest(write.length) {
                 return Ok(());
@@ -210,7 +215,11 @@ impl PartitionLog {
         let log = Rc::clone(self);
         self.resources.tasks.spawn(async move {
             let resources = &log.resources;
-            let linger = BACKUP_LINGER * u32::from(!resources.are_write_outs_urgent());
+            let linger = match resources.disk.seek_time() {
+                _ if resources.are_write_outs_urgent() => Duration::ZERO,
+                Some(_) => resources.commit_queue.max_deferral(),
+                None => BACKUP_LINGER,
+            };
             if resources
                 .commit_queue
                 .record_block(block, linger)

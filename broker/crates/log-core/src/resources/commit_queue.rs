@@ -80,6 +80,8 @@ pub struct CommitQueue {
     flushed: WaitFor<u64>,
     /// An fsync was requested up to this group, regardless of topic durability.
     fsync_requested: Cell<u64>,
+    /// The same without the requests of the timer and of paced work.
+    fsync_awaited: Cell<u64>,
     /// The deadline of the next fsync. One timer task waits for it.
     flush_timer: Cell<Option<Instant>>,
     earlier_flush: Notify,
@@ -104,6 +106,7 @@ impl CommitQueue {
             last_allocated: Cell::new(0),
             flushed: WaitFor::new(0),
             fsync_requested: Cell::new(0),
+            fsync_awaited: Cell::new(0),
             flush_timer: Cell::new(None),
             earlier_flush: Notify::new(),
             flush_work: Notify::new(),
@@ -334,7 +337,8 @@ impl CommitQueue {
     /// The logs have stopped.
     pub async fn flush_allocated(&self) -> Result<u64, LogFailure> {
         let last_allocated = self.last_allocated.get();
-        self.flush_through(last_allocated).await?;
+        self.request_fsync_of(last_allocated);
+        self.wait_flushed(last_allocated).await?;
         Ok(last_allocated)
     }
 
@@ -366,6 +370,7 @@ impl CommitQueue {
     /// # Errors
     /// The logs have stopped.
     pub async fn flush_through(&self, group: u64) -> Result<(), LogFailure> {
+        self.fsync_awaited.update(|it| it.max(group));
         self.request_fsync_of(group);
         self.wait_flushed(group).await
     }
@@ -384,8 +389,13 @@ impl CommitQueue {
 
     /// Requests an fsync of what is queued or in groups, without waiting for it.
     pub(crate) fn request_fsync(&self) {
-        let in_line = u64::from(!self.queue.borrow().is_empty());
-        self.request_fsync_of(self.formed() + in_line);
+        self.fsync_awaited
+            .update(|it| it.max(self.formed_or_queued()));
+        self.request_fsync_of(self.formed_or_queued());
+    }
+
+    fn formed_or_queued(&self) -> u64 {
+        self.formed() + u64::from(!self.queue.borrow().is_empty())
     }
 
     fn request_fsync_of(&self, group: u64) {
@@ -410,7 +420,7 @@ impl CommitQueue {
                 select(pin!(sleep_until(deadline)), pin!(earlier)).await;
             }
             commit_queue.flush_timer.set(None);
-            commit_queue.request_fsync();
+            commit_queue.request_fsync_of(commit_queue.formed_or_queued());
         })
         .detach();
     }
@@ -588,6 +598,11 @@ impl CommitQueue {
     #[inline]
     pub fn is_fsync_requested(&self) -> bool {
         self.fsync_requested.get() > self.flushed()
+    }
+
+    /// Whether an fsync is outstanding that a log has requested.
+    pub fn is_fsync_awaited(&self) -> bool {
+        self.fsync_awaited.get() > self.flushed()
     }
 
     pub async fn flush_work(&self) {

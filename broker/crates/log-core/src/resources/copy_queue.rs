@@ -15,8 +15,8 @@ pub type RingPin = Rc<u64>;
 pub struct CopyQueue {
     /// Whether the feature level allows copies.
     pub is_enabled: Cell<bool>,
-    /// Whether it allows the ring to grow, and to hold rolls.
-    pub may_grow: Cell<bool>,
+    /// Whether it allows the ring to grow and to hold rolls, and extents to begin within a block.
+    pub has_level_7: Cell<bool>,
     queue: RefCell<VecDeque<QueuedLog>>,
     /// Copies the queued logs.
     pub ring: OnceCell<Weak<dyn TurnHook>>,

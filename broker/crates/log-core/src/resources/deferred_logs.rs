@@ -234,10 +234,13 @@ impl DeferredLogs {
 
     fn is_due(&self, ticket: u64, waited: Waited) -> bool {
         let [usual, extended] = self.waiting_bytes;
-        let waiting = usual + extended * u64::from(ticket < self.first_usual);
-        let beyond_one_step = waiting.saturating_sub(self.limits.step_bytes);
+        let waiting = match ticket < self.first_usual {
+            true => usual + extended,
+            // Logs that one step can take need not leave early.
+            false => usual.saturating_sub(self.limits.step_bytes),
+        };
         // This is 1 for logs that fill together, and 1/2 for evenly spread ones.
-        let still_waiting = (beyond_one_step as f64 / waited.shard_bytes.max(1) as f64).min(1.0);
+        let still_waiting = (waiting as f64 / waited.shard_bytes.max(1) as f64).min(1.0);
         let progress = self.limits_of(ticket).progress(waited);
         progress >= LATE_PROGRESS || progress * still_waiting >= USUAL_PROGRESS / 2.0
     }

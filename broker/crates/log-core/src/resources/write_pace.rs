@@ -83,10 +83,12 @@ pub(crate) struct WriteTurn<'a> {
 }
 
 impl WriteTurn<'_> {
-    /// Waits until the next write may start. Returns the most bytes that it should have.
-    pub(crate) async fn next_write(&self) -> usize {
+    /// Waits until the next write may start, or `is_awaited`. Returns the most bytes that it should
+    /// have.
+    pub(crate) async fn next_write(&self, is_awaited: impl Fn() -> bool) -> usize {
         let resources = self.resources;
-        resources.wait_for_position(|| self.range.start).await;
+        let position = || if is_awaited() { 0 } else { self.range.start };
+        resources.wait_for_position(position).await;
         resources.wait_for_gap(1).await;
         if resources.are_write_outs_urgent() {
             return MAX_WRITE_BYTES;
@@ -246,7 +248,10 @@ impl Resources {
 
     pub(crate) fn memory_backlog(&self) -> f64 {
         let memory = &self.memory;
-        let held = memory.tails.in_share().saturating_sub(memory.cache.bytes());
+        let held = memory
+            .tails
+            .in_share()
+            .saturating_sub(memory.cache.tail_bytes());
         let part = held as f64 / memory.tails.budget() as f64;
         ((part - MEMORY_BACKLOG.start) / (MEMORY_BACKLOG.end - MEMORY_BACKLOG.start)).max(0.0)
     }

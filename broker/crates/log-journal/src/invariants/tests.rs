@@ -92,10 +92,12 @@ fn an_entry_with_a_wrong_field_stops_the_broker() {
 }
 
 #[test]
-fn an_extent_must_be_the_whole_blocks_of_its_write() {
+fn an_extent_must_match_its_write_of_whole_blocks() {
     for (bytes, write, is_right) in [
         (8192..12288, 8192..12288, true),
         (8192..12288, 4096..12288, true),
+        (8000..12288, 4096..12288, true),
+        (8000..12288, 0..12288, false),
         (8192..12288, 0..12288, false),
         (4096..12288, 8192..12288, false),
         (8192..12288, 8192..16384, false),

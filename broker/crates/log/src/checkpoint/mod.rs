@@ -30,7 +30,7 @@ use corelog_log_core::resources::{Need, Resources};
 use corelog_log_core::segments::{Segment, Segments};
 use corelog_log_journal::partial_blocks::{self, PartialBlocks};
 use corelog_log_journal::{JournalFiles, ProgressFile};
-use corelog_runtime::{Instant, Semaphore, now};
+use corelog_runtime::{BLOCK, Instant, Semaphore, now};
 use futures_util::StreamExt;
 use futures_util::stream::{self, TryStreamExt};
 
@@ -249,11 +249,15 @@ impl Checkpointer {
             0 => (0, log),
             _ => (log.state().write_out_bytes(), log),
         });
-        let mut sized: Vec<_> = sized.collect();
-        sized.dyn_sort_by_key(|(bytes, _)| Reverse(*bytes));
+        // Equal tails are shuffled. Each log needs a write-out after its next deferral, and neighbours
+        // end theirs together.
+        let mut sized: Vec<_> = sized.enumerate().collect();
+        sized.dyn_sort_by_key(|(index, (bytes, _))| {
+            (Reverse(bytes / BLOCK as u64), index.reverse_bits())
+        });
         let next = &Semaphore::new(1);
         stream::iter(sized)
-            .map(|(_, log)| async move {
+            .map(|(_, (_, log))| async move {
                 let in_order = next.acquire(1).await;
                 pace.next_log().await;
                 drop(in_order);
@@ -279,7 +283,9 @@ impl Checkpointer {
     async fn finish_closed(&self, written: &mut WrittenLog) -> Result<(), LogFailure> {
         let (resources, storage) = (&self.resources, &self.resources.storage);
         let applied = written.log_snapshot.start.applied_sequence;
-        resources.commit_queue.flush_through(applied).await?;
+        if resources.commit_queue.flushed() < applied {
+            resources.commit_queue.flush_allocated().await?;
+        }
         let closed = std::mem::take(&mut written.closed);
         self.trim_segments(closed.clone()).await?;
         for segment in &closed {

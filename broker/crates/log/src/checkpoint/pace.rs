@@ -6,7 +6,7 @@ use corelog_log_core::resources::Resources;
 use corelog_log_journal::{CheckpointGuard, JournalFiles};
 use corelog_log_scheduler::Pacer;
 
-/// The logs are spread over half of the time since the previous checkpoint began, up to this.
+/// The logs are spread over 3/4 of the time since the previous checkpoint began, up to this.
 const LONGEST_SPREAD: Duration = Duration::from_secs(10);
 /// A disk's logs gain nothing by being further apart than this, or than this many fsyncs take.
 const LONGEST_INTERVAL: Duration = Duration::from_millis(20);
@@ -31,7 +31,9 @@ impl<'a> CheckpointPace<'a> {
         logs: usize,
         period: Duration,
     ) -> Self {
-        let interval = LONGEST_SPREAD.min(period / 2).div_f64(logs.max(1) as f64);
+        let interval = LONGEST_SPREAD
+            .min(period * 3 / 4)
+            .div_f64(logs.max(1) as f64);
         let longest = LONGEST_INTERVAL.max(resources.operation_time() * FSYNCS_PER_INTERVAL);
         let longest = longest.div_f64(resources.disk.share_of(1.0));
         Self {
@@ -54,6 +56,7 @@ impl<'a> CheckpointPace<'a> {
         self.pacer
             .wait(1, || self.rate_unless(self.is_hurried()))
             .await;
+        self.resources.wait_for_gap(1).await;
     }
 
     pub(super) fn is_hurried(&self) -> bool {

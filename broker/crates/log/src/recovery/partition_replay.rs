@@ -170,13 +170,16 @@ impl PartitionReplay {
         if entry.position != self.rest.end() {
             return Err(gap(entry, self.rest.end()));
         }
-        if !entry.position.is_multiple_of(BLOCK as u64) || !end.is_multiple_of(BLOCK as u64) {
+        if !end.is_multiple_of(BLOCK as u64) {
             return Err(ReplayError::Suspect(format!(
-                "an extent at byte {} of segment {} is not made of whole blocks",
+                "an extent at byte {} of segment {} does not end with a block",
                 entry.position, entry.segment_base
             )));
         }
         self.write_whole_blocks(disk).await?;
+        // The extent's write held all of its first block, which must not be written again: the
+        // journal has only the bytes before the extent.
+        self.rest.bytes.clear();
         self.rest.at = end;
         self.rest.extents.push(entry.position..end);
         self.next_offset = entry.next_offset;

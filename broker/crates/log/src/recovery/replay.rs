@@ -401,15 +401,20 @@ impl<'a> Replay<'a> {
             .join(log_file_name(entry.segment_base))
     }
 
-    /// Whether the segment holds the extent with the right CRC.
+    /// Whether the segment holds the extent's blocks with the right CRC.
     async fn extent_is_whole(&self, entry: &EntryHeader) -> Result<bool, RecoveryError> {
         let path = self.segment_path(entry);
         let read = async {
             let file = self.disk.storage.open(&path, OpenMode::Read).await?;
             let (mut crc, mut done) = (0, 0);
-            while done < entry.length as usize {
-                let step = (entry.length as usize - done).min(WRITE_BYTES);
-                let bytes = file.read_at(entry.position + done as u64, step).await?;
+            let before = entry.position % BLOCK as u64;
+            let (start, length) = (
+                entry.position - before,
+                entry.length as usize + before as usize,
+            );
+            while done < length {
+                let step = (length - done).min(WRITE_BYTES);
+                let bytes = file.read_at(start + done as u64, step).await?;
                 if bytes.is_empty() {
                     break;
                 }
@@ -417,7 +422,7 @@ impl<'a> Replay<'a> {
                 done += bytes.len();
             }
             file.close().await?;
-            Ok(done == entry.length as usize && crc == entry.data_crc)
+            Ok(done == length && crc == entry.data_crc)
         };
         match read.await {
             Err(error) if io::Error::kind(&error) == io::ErrorKind::NotFound => Ok(false),

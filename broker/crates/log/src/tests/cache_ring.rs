@@ -252,7 +252,7 @@ fn below_its_feature_level_the_ring_stays_empty() {
 #[test]
 fn below_feature_level_7_a_roll_waits_for_its_group() {
     let mut simulator = killed_after(async |rig| {
-        rig.shard.resources().copies.may_grow.set(false);
+        rig.shard.resources().copies.has_level_7.set(false);
         let mut config = configs(Durability::Written, 1).remove(0);
         config.segment_bytes = 2500;
         rig.logs[&0].set_config(config);

@@ -87,13 +87,13 @@ fn small_batches_at_sync_bypass_the_journal_when_bandwidth_is_short() {
     }
 }
 
-/// An extent costs it a seek, which takes longer than writing its bytes twice.
+/// An extent costs it two seeks.
 #[test]
-fn a_spinning_disk_keeps_small_batches_in_the_journal() {
+fn a_spinning_disk_gets_small_batches_in_large_extents() {
     for seed in seeds(1) {
         let (ratio, bandwidth) = at_full_speed(seed, SPINNING_DISK, Durability::Written, 1);
         println!("{ratio:.2} disk bytes for a byte, {bandwidth:.2} of the bandwidth");
-        assert!((1.35..2.1).contains(&ratio), "{ratio}");
+        assert!((1.0..1.2).contains(&ratio), "{ratio}");
         assert!(bandwidth > 0.2, "{bandwidth}");
         let (ratio, _) = at_full_speed(seed, SPINNING_DISK, Durability::Memory, 1);
         assert!(ratio < 1.15, "a backlog bypasses: {ratio}");

@@ -3,11 +3,16 @@
 
 use std::time::Duration;
 
+use corelog_protocol::record::CRC_COVERS_FROM;
 use corelog_protocol::{Durability, Offset, ShardId};
 use corelog_runtime::sim::{Fault, Operation};
-use corelog_runtime::{Simulator, now, sleep, sleep_until};
+use corelog_runtime::testing::seeds;
+use corelog_runtime::{BLOCK, Simulator, now, sleep, sleep_until, timeout};
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 
 use super::shared_disk::{Broker, append, configs, holds_records, options};
+use crate::inspect::{GROUP_HEADER_BYTES, JournalGroup};
 use crate::testing::rig::{batch, known, partition, storage};
 use crate::{DiskOptions, LogConfig, ShardFile, recover};
 
@@ -48,7 +53,8 @@ fn three_thousand_partitions_write_little_twice() {
         // The first extents after a checkpoint are smaller.
         produced += produce(&broker, 12, 40e6).await;
         let ratio = (disk.counters().bytes_written - before) as f64 / produced;
-        assert!((1.0..1.3).contains(&ratio), "{ratio}");
+        println!("{ratio:.3} disk bytes for a byte");
+        assert!((1.0..1.15).contains(&ratio), "{ratio}");
     });
 }
 
@@ -97,6 +103,97 @@ fn records_in_a_grown_ring_survive_the_process() {
             assert!(found >= end, "seed {seed}: {found} of {end}");
         }
     }
+}
+
+/// The journal has only the older bytes of such an extent's first block. Recovery must neither trust
+/// that block if it is torn, nor write it again if it is whole.
+#[test]
+fn no_power_cut_corrupts_the_block_in_which_an_extent_begins() {
+    const LOGS: usize = 20;
+    let configs = configs(Durability::Written, LOGS);
+    let mut within_blocks = 0;
+    for seed in seeds(12) {
+        let (mut simulator, mut random) = (Simulator::new(seed), StdRng::seed_from_u64(seed));
+        let (storage, topics) = (storage(&simulator), known(LOGS as i32));
+        let options = options(DiskOptions::default(), RING_BYTES as u64);
+        let synced: Vec<_> = simulator.run(async {
+            let broker = Broker::start(storage.clone(), &options, 1, &configs).await;
+            produce(&broker, random.random_range(20..30), 400e3).await;
+            if random.random() {
+                broker.shards[0].resources().checkpoints.request();
+            }
+            produce(&broker, random.random_range(1..25), 400e3).await;
+            broker.logs.iter().for_each(|log| log.end_deferral());
+            sleep(Duration::from_micros(1 << random.random_range(6..15))).await;
+            let ends = broker.logs.iter();
+            ends.map(|it| {
+                (
+                    it.active_segment().path().to_owned(),
+                    it.end_offset_at(Durability::Sync),
+                )
+            })
+            .collect()
+        });
+        within_blocks += extent_positions(&simulator)
+            .iter()
+            .filter(|it| **it > 0)
+            .count();
+        match random.random_ratio(3, 4) {
+            true => simulator.crash(),
+            false => simulator.kill(),
+        }
+        let until = Duration::from_micros(random.random_range(0..60_000));
+        simulator.run(async { drop(timeout(until, recover(&storage, &topics)).await) });
+        simulator.crash();
+        let found = simulator.run(async { recover(&storage, &topics).await.unwrap() });
+        assert_eq!(found.suspects, [], "seed {seed}");
+        let expected = batch(&[vec![7; 4000]], 1);
+        for (index, (path, synced)) in (0..).zip(synced) {
+            let start = found.partitions.get(&partition(index));
+            let end = start.map_or(Offset::ZERO, |it| it.log_end_offset());
+            assert!(end >= synced, "seed {seed}: {end} of {synced}");
+            let segment = simulator.disk().contents(&path).unwrap_or_default();
+            for batch in segment[..end.get() as usize * expected.len()].chunks(expected.len()) {
+                assert!(
+                    batch[CRC_COVERS_FROM..] == expected[CRC_COVERS_FROM..],
+                    "seed {seed}"
+                );
+            }
+        }
+    }
+    assert!(within_blocks > 0);
+}
+
+/// Where the extents of the first journal file begin in their blocks.
+fn extent_positions(simulator: &Simulator) -> Vec<u64> {
+    let path = ShardFile::Journal(0).path(ShardId::new(0));
+    let (journal, mut positions) = (simulator.disk().contents(&path).unwrap(), Vec::new());
+    for at in (0..journal.len()).step_by(BLOCK) {
+        if let Some(group) = JournalGroup::decode(&journal[at..]) {
+            let body = &journal[at + GROUP_HEADER_BYTES..][..group.body_length() as usize];
+            let extents = group
+                .entries(body)
+                .flatten()
+                .filter(|(it, _)| it.kind == "extent");
+            positions.extend(extents.map(|(it, _)| it.position % BLOCK as u64));
+        }
+    }
+    positions
+}
+
+#[test]
+fn below_feature_level_7_extents_begin_at_blocks() {
+    let mut simulator = Simulator::new(1);
+    let (storage, configs) = (storage(&simulator), configs(Durability::Written, 20));
+    let options = options(DiskOptions::default(), RING_BYTES as u64);
+    simulator.run(async {
+        let broker = Broker::start(storage, &options, 1, &configs).await;
+        broker.shards[0].resources().copies.has_level_7.set(false);
+        produce(&broker, 60, 400e3).await;
+    });
+    let positions = extent_positions(&simulator);
+    assert!(positions.len() > 2 * configs.len(), "{positions:?}");
+    assert!(positions.iter().all(|it| *it == 0), "{positions:?}");
 }
 
 #[test]

@@ -6,12 +6,13 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_log_core::partition::WriteOutMode;
 use corelog_protocol::{Durability, Offset};
 use corelog_runtime::sim::Operation;
-use corelog_runtime::{Simulator, now, sleep, unix_millis};
+use corelog_runtime::{Simulator, now, sleep, spawn, unix_millis};
 use futures_util::future::join;
 
-use super::shared_disk::{Broker, append, configs, holds_records, options};
+use super::shared_disk::{Broker, SPINNING_DISK, append, configs, holds_records, options};
 use crate::testing::rig::{EPOCH, batch, start, storage, synced};
 use crate::{DiskOptions, LogConfig, PartitionLog, ShardLog};
 
@@ -76,6 +77,60 @@ fn a_checkpoint_is_spread_unless_it_is_awaited_or_nobody_produces() {
         let began = now();
         requested().await;
         assert!(began.elapsed() < spread / 5, "{:?}", began.elapsed());
+    });
+}
+
+#[test]
+fn a_deletion_does_not_wait_for_the_turn_of_a_write_out() {
+    with_broker(&configs(Durability::Sync, 5), async |broker| {
+        broker.produce_steadily(5, 8000, INTERVAL, 500).await;
+        let deletion = async {
+            for log in &broker.logs[1..] {
+                let log = Rc::clone(log);
+                spawn(async move { drop(log.write_out(WriteOutMode::WholeBlocks).await) }).detach();
+            }
+            sleep(INTERVAL).await;
+            let deleted = broker.shards[0].delete_partition(broker.logs[4].id());
+            deleted.await.unwrap();
+            assert!(broker.logs[3].state().write_out_bytes() > 500_000);
+        };
+        let took = beside_a_producer(&broker.logs[0], deletion).await;
+        assert!(took < 20 * INTERVAL, "{took:?}");
+    });
+}
+
+#[test]
+fn on_a_spinning_disk_only_groups_that_nobody_awaits_wait_for_a_gap() {
+    let mut simulator = Simulator::new(1);
+    let (disk, storage) = (simulator.disk(), storage(&simulator));
+    disk.set_limits(SPINNING_DISK.0, SPINNING_DISK.1);
+    disk.set_has_outliers(false);
+    let configs = [Durability::Sync, Durability::Written]
+        .map(|it| configs(it, 1))
+        .concat();
+    simulator.run(async {
+        let options = options(DiskOptions::default(), 8 << 20);
+        let broker = Broker::start(storage, &options, 1, &configs).await;
+        let (deferred, batch) = (&broker.logs[1], batch(&[vec![7; 100]], 1));
+        let commit = async || {
+            append(&broker.logs[0], &batch).await;
+            synced(&broker.logs[0]).await;
+        };
+        commit().await;
+        for is_flushed in [false, true] {
+            append(deferred, &batch).await;
+            sleep(20 * INTERVAL).await;
+            let (began, writes) = (now(), disk.counters().writes);
+            broker.shards[0].resources().disk.reserve_seeks(30, began);
+            deferred.end_deferral();
+            sleep(6 * INTERVAL).await;
+            assert_eq!(disk.counters().writes, writes);
+            match is_flushed {
+                true => deferred.flush().await.unwrap(),
+                false => commit().await,
+            }
+            assert!(began.elapsed() < 16 * INTERVAL, "{:?}", began.elapsed());
+        }
     });
 }
 

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use corelog_runtime::MAX_IO;
+
 use super::{CATCH_UP, USUAL_PROGRESS};
 use crate::LogOptions;
 
@@ -12,9 +14,9 @@ const MAX_AGE: Duration = Duration::from_secs(1);
 const LOG_OVERHEAD_BYTES: u64 = 32 << 10;
 /// A shard is busy if it defers this part of its usual limit of bytes within that of the age.
 const BUSY_PART: f64 = 0.125;
-/// The journal takes a block of each extent, so a smaller one saves too little.
+/// The journal takes up to a block of each extent, so a smaller one saves too little.
 const MIN_EXTENT_BYTES: u64 = 16 << 10;
-/// The shard's usual limit of bytes has at least this many steps.
+/// The shard's usual limit of bytes has at least this many steps, unless the disk needs large extents.
 const MIN_STEPS: u64 = 16;
 
 /// A deferral ends at the first of these, at the latest.
@@ -53,11 +55,13 @@ pub(crate) struct DeferralLimits {
     pub(super) usual: Limits,
     /// The bytes that are deferred from one step to the next.
     pub(crate) step_bytes: u64,
-    /// A step of this size fills a usual group.
-    fills_a_group: u64,
+    usual_step_bytes: u64,
     /// The first step comes this much earlier, so that shards of equal load do not step together.
     pub(super) phase_bytes: u64,
     extended_age: Duration,
+    /// The limit of a log's bytes in an extended deferral: now, and on the slowest disk.
+    extended_log_bytes: usize,
+    max_log_bytes: usize,
     /// What extended deferrals may use of the shard's budget for tails.
     memory: u64,
     /// The part of the ring that takes new copies while released logs are being written.
@@ -78,7 +82,7 @@ impl DeferralLimits {
         let spare_ring_bytes = ring_bytes / 8 * 3;
         let usual = Limits {
             age: MAX_AGE.min(journal.flush_age / 2),
-            log_bytes: journal.max_copied_bytes() / 4 * 3,
+            log_bytes: journal.group_inline_bytes() / 4 * 3,
             shard_bytes: (ring_bytes - spare_ring_bytes).min(memory / 4),
         };
         let fills_a_group = (journal.group_inline_bytes() as f64 / CATCH_UP) as u64;
@@ -88,8 +92,10 @@ impl DeferralLimits {
             step_bytes,
             // 0, 1/2, 1/4, 3/4 and so on.
             phase_bytes: (step_bytes * u64::from(shard.reverse_bits())) >> u16::BITS,
-            fills_a_group,
+            usual_step_bytes: step_bytes,
             extended_age: usual.age.max(journal.flush_age / 3),
+            extended_log_bytes: usual.log_bytes / 3,
+            max_log_bytes: MAX_IO.min(journal.max_copied_bytes() / 4 * 3),
             memory: memory / 8 * 7,
             spare_ring_bytes,
             ring_bytes,
@@ -101,10 +107,14 @@ impl DeferralLimits {
 
     /// Extents and steps grow with the `bytes` that cost the disk as much as an operation.
     pub(crate) fn set_bytes_per_operation(&mut self, bytes: u64) {
+        // An extent takes a write and an fsync.
+        let extent = (2 * bytes).min(self.max_log_bytes as u64);
+        self.extended_log_bytes = (extent as usize).max(self.usual.log_bytes / 3);
         // Among many logs, journaled bytes would need small write-outs too.
-        self.min_extent_bytes = MIN_EXTENT_BYTES.max(bytes / 2);
-        self.step_bytes =
-            (self.fills_a_group.max(2 * bytes)).min(self.usual.shard_bytes / MIN_STEPS);
+        self.min_extent_bytes = MIN_EXTENT_BYTES.max(extent / 4);
+        // Several extents share their group's write and fsync.
+        let shared = (3 * extent).min(self.usual.shard_bytes / 4);
+        self.step_bytes = self.usual_step_bytes.max(shared);
     }
 
     pub(crate) fn usual_age(&self) -> Duration {
@@ -114,7 +124,7 @@ impl DeferralLimits {
     #[inline]
     pub(super) fn log_bytes(&self, is_extended: bool) -> usize {
         match is_extended {
-            true => self.usual.log_bytes / 3,
+            true => self.extended_log_bytes,
             false => self.usual.log_bytes,
         }
     }
@@ -142,10 +152,12 @@ impl DeferralLimits {
         }
     }
 
-    /// A shard that is not busy saves the disk too little by waiting longer.
+    /// A shard that is not busy saves the disk too little by waiting longer. A disk that needs large
+    /// extents is kept busy by fewer bytes.
     pub(super) fn is_busy(&self, waited: Waited) -> bool {
         let of_age = waited.age.div_duration_f64(self.usual.age);
-        waited.shard_bytes as f64 >= self.usual.shard_bytes as f64 * BUSY_PART * of_age
+        let part = BUSY_PART * (self.usual.log_bytes / 3) as f64 / self.extended_log_bytes as f64;
+        waited.shard_bytes as f64 >= self.usual.shard_bytes as f64 * part * of_age
     }
 
     /// Asks for a ring that ends this deferral no sooner than its other limits do.

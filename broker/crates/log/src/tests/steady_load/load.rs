@@ -8,6 +8,7 @@ use crate::tests::shared_disk::{CLOUD_VOLUME, Limits, NVME_DRIVE, SPINNING_DISK}
 
 const SOLID_STATE_DRIVE: Limits = (500_000_000, 50_000);
 const USUAL_INTERVAL: Duration = Duration::from_millis(5);
+const USUAL_PARTITIONS: usize = 100;
 const MAX_BATCHES_PER_REQUEST: usize = 100;
 const MIN_BATCH_BYTES: usize = 4000;
 /// A request that nearly fills a journal group.
@@ -29,6 +30,8 @@ pub(super) struct Load {
     pub(super) interval: Duration,
     /// One, whose requests span all shards, or one for each shard. They send in turn.
     pub(super) connections: usize,
+    /// Several shards share one shard's journal space, or their checkpoints would be minutes apart.
+    pub(super) shares_journal: bool,
 }
 
 impl Load {
@@ -51,7 +54,7 @@ impl Load {
         loads
     }
 
-    fn named(name: &str) -> Load {
+    pub(super) fn named(name: &str) -> Load {
         let parts: Vec<_> = name.split('/').collect();
         assert!(parts.len() >= 3, "{name} is not DEVICE/DURABILITY/PERCENT");
         Load {
@@ -70,9 +73,12 @@ impl Load {
             },
             percent: parts[2].parse().unwrap(),
             shards: parts.get(3).map_or(1, |it| it.parse().unwrap()),
-            partitions: parts.get(4).map_or(100, |it| it.parse().unwrap()),
+            partitions: parts
+                .get(4)
+                .map_or(USUAL_PARTITIONS, |it| it.parse().unwrap()),
             interval: USUAL_INTERVAL,
             connections: 1,
+            shares_journal: true,
         }
     }
 
@@ -95,12 +101,24 @@ impl Load {
         }
     }
 
+    /// A spinning disk needs the default journals to hold the longest stall's records until it has
+    /// written them out.
+    pub(super) fn fit_to_stalls(&mut self) {
+        self.shares_journal = self.device != SPINNING_DISK;
+    }
+
+    /// The journal space of all shards, in that of one by default.
+    pub(super) fn journals(&self) -> u16 {
+        if self.shares_journal { 1 } else { self.shards }
+    }
+
     /// What a device can take is a constant. For the spinning disk it follows from the log's design.
     pub(super) fn bytes_per_second(&self) -> u64 {
         let capacity = match (self.device, self.durability) {
             // A megabyte takes 1.3 seeks in the journal, 1 in a segment, 0.8 for checkpoints, and
-            // 1.3 for fsyncs, or half of those at `written`.
+            // 1.3 for fsyncs.
             (SPINNING_DISK, Durability::Sync) => 34_000_000,
+            // It takes 2.4 for extents and their fsyncs, 0.8 for groups, and 0.5 for checkpoints.
             (SPINNING_DISK, _) => 40_000_000,
             // Small batches are written to the journal and to their segments.
             ((bandwidth, _), Durability::Sync) => bandwidth / 2,
@@ -119,9 +137,10 @@ impl Load {
 
     /// The most that the disk may write for each byte of the load.
     pub(super) fn max_disk_bytes(&self) -> f64 {
-        match (self.device, self.durability) {
-            // A seek for each partition takes longer than a second write.
-            (SPINNING_DISK, _) | (_, Durability::Sync) => 2.2,
+        match self.durability {
+            Durability::Sync => 2.2,
+            // Of the 1.4 that a broker may write, the rest is for two write-backs of the ring in 30 s.
+            _ if self.partitions > USUAL_PARTITIONS => 1.15,
             _ => 1.1,
         }
     }

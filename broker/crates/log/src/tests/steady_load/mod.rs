@@ -26,6 +26,8 @@ use producer::ROUND_TRIP;
 
 const SECOND: Duration = Duration::from_secs(1);
 const WARM_UP: Duration = Duration::from_secs(10);
+/// After the warm-up. The p99 of fewer would depend on a handful of them.
+const MIN_REQUESTS: u32 = 2000;
 /// Partitions that fill together roll over the last eighth of the default `segment.bytes`. So rolls
 /// are densest with one for this many appended bytes, whatever the number of partitions.
 const BYTES_PER_ROLL: u64 = 128 << 20;
@@ -37,13 +39,17 @@ const MEMORY: usize = 192 << 20;
 #[test]
 fn a_steady_load_never_overloads_its_device() {
     let mut loads = Load::selected("volume/sync/60 volume/written/60", &[30, 60, 80]);
+    if std::env::var("CORELOG_TEST_LOADS").is_ok_and(|it| it == "all") {
+        loads.push(Load::named("volume/written/30/1/3000"));
+    }
     loads.iter_mut().for_each(Load::fit_to_iops);
     check_each(&loads, steady_load_problems);
 }
 
 #[test]
 fn latency_is_as_usual_once_a_stall_is_worked_off() {
-    let loads = Load::selected("volume/sync/1/4 volume/written/1 hdd/sync/1", &[1, 30]);
+    let mut loads = Load::selected("volume/sync/1/4 volume/written/1 hdd/sync/1", &[1, 30]);
+    loads.iter_mut().for_each(Load::fit_to_stalls);
     check_each(&loads, stall_problems);
 }
 
@@ -109,7 +115,7 @@ fn steady_load_problems(seed: u64, load: &Load) -> Vec<String> {
 }
 
 /// Rolls segments after the warm-up, until checkpoints have finished one and every shard has written
-/// a checkpoint since. Returns the disk's bytes for each byte appended meanwhile.
+/// a checkpoint since, and two in all. Returns the disk's bytes for each byte appended meanwhile.
 async fn through_checkpoints(load: &Load, broker: &Broker, disk: &SimulatedDisk) -> f64 {
     let totals = || {
         let appended: u64 = broker.logs.iter().map(|it| it.size_bytes()).sum();
@@ -134,11 +140,11 @@ async fn through_checkpoints(load: &Load, broker: &Broker, disk: &SimulatedDisk)
         }
         while counts()
             .zip(&earlier)
-            .any(|(count, earlier)| count == *earlier)
+            .any(|(count, earlier)| count == *earlier || count < 2)
         {
             next_second().await;
         }
-        sleep_until((began + 2 * WARM_UP).max(now() + SECOND)).await;
+        sleep_until((began + WARM_UP + MIN_REQUESTS * load.interval).max(now() + SECOND)).await;
     };
     select(pin!(checkpoints), pin!(roll_in_turn(load, broker))).await;
     let after = totals();
@@ -165,8 +171,10 @@ async fn roll_in_turn(load: &Load, broker: &Broker) {
 }
 
 fn stall_problems(seed: u64, load: &Load) -> Vec<String> {
+    // Larger journals have their first checkpoint later, and the stalls are to meet it.
+    let warm_up = WARM_UP * load.journals().into();
     // When each stall begins, its length, and when the spare capacity has worked it off.
-    let mut end = WARM_UP;
+    let mut end = warm_up;
     let stalls = STALL_MILLIS.map(Duration::from_millis).map(|length| {
         let (begin, worked_off) = (end, end + length * 100 / (100 - load.percent) + WINDOW);
         // The last requests that count are answered before the next stall.
@@ -198,7 +206,7 @@ fn stall_problems(seed: u64, load: &Load) -> Vec<String> {
                 .max()
                 .unwrap()
         };
-        let (usual, _) = worst_second(&usual, WARM_UP, (end - WARM_UP).as_secs() as u32);
+        let (usual, _) = worst_second(&usual, warm_up, (end - warm_up).as_secs() as u32);
         let after = stalls.map(|(_, length, worked_off)| {
             let (latency, at) = worst_second(&stalled, worked_off, SECONDS_AFTER_STALL);
             if latency > usual * 3 / 2 {
@@ -233,8 +241,7 @@ fn run<T>(
         open_files: 512 + load.partitions,
         ..LogOptions::default()
     };
-    // Several shards share one shard's journal space, or their checkpoints would be minutes apart.
-    options.journal.file_bytes = (64 / u64::from(load.shards)) << 20;
+    options.journal.file_bytes = u64::from(64 * load.journals() / load.shards) << 20;
     let configs = configs(load.durability, load.partitions);
     simulator.run(async {
         let broker =
