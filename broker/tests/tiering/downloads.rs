@@ -157,13 +157,15 @@ fn small_fetches_download_large_objects_once() {
     topic.check_cost().unwrap();
 }
 
-/// Scenario: the cache holds a piece for only half of the partitions. If a miss evicted one that is
-/// partly read, each fetch would download a MiB.
+/// Scenario: the memory for downloads and the shard's cache together lack a piece for some
+/// partitions. If a miss evicted one that is partly read, each fetch would download a MiB.
 #[test]
 fn small_fetches_of_more_partitions_than_the_cache_holds_take_turns() {
+    let settings = "remote.log.memory.bytes = \"16 MiB\"\nshard.memory.bytes = \"16 MiB\"\n\
+                    socket.request.max.bytes = \"2 MiB\"";
     for repeats_left in (0..5).rev() {
-        let mut topic = ColdTopic::new(16, 195, "4 MiB", "16 MiB");
-        topic.read(195, 4);
+        let mut topic = ColdTopic::with_settings(24, 130, "4 MiB", settings);
+        topic.read(130, 4);
         assert!(topic.count("read_memory_bytes") <= SMALL_CACHE_MIB * MIB);
         let Err(cost) = topic.check_cost() else {
             return;
@@ -175,8 +177,7 @@ fn small_fetches_of_more_partitions_than_the_cache_holds_take_turns() {
 
 #[test]
 fn six_consumers_download_a_backlog_once_although_it_exceeds_the_memory_for_downloads() {
-    let settings = "remote.log.memory.bytes = \"16 MiB\"\nshard.memory.bytes = \"64 MiB\"";
-    let mut topic = ColdTopic::with_settings(1, 800, "4 MiB", settings);
+    let mut topic = ColdTopic::new(1, 800, "4 MiB", "16 MiB");
     for _ in 0..6 {
         topic.positions = vec![0];
         topic.read(800, 60);

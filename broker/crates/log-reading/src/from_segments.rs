@@ -1,5 +1,6 @@
 //! Reads from segment files.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 
 use corelog_log_core::ReadError;
@@ -23,7 +24,7 @@ impl DiskRead<'_> {
         bounds: &Bounds,
         window: usize,
     ) -> Result<SegmentRead, ReadError> {
-        let mut span = self.span_of(bounds.from);
+        let (mut span, mut is_second_read) = (self.span_of(bounds.from), false);
         while let Some(at) = span {
             match self.read_span(&at, bounds, window).await {
                 // The segment was replaced before its file was opened. Retry with its replacement.
@@ -43,9 +44,14 @@ impl DiskRead<'_> {
                     span = self.span_of(bounds.from);
                 }
                 Err(error) => {
-                    if error.is_corruption() {
-                        // The next read may bring other bytes.
-                        at.segment.forget_ranges();
+                    let was_verified = match &error {
+                        ReadError::Corrupt { position, .. } => at.evict_seen(*position),
+                        _ => false,
+                    };
+                    // Then the memory may be at fault, and only the disk can tell.
+                    if was_verified && !is_second_read {
+                        (span, is_second_read) = (self.span_of(bounds.from), true);
+                        continue;
                     }
                     self.log.report_corruption(&error);
                     return Err(error);
@@ -273,6 +279,7 @@ impl DiskRead<'_> {
                 ReadPurpose::Repair => Rc::default(),
                 _ => segment.ranges(),
             },
+            seen: RefCell::default(),
             keeps_ranges: self.purpose == ReadPurpose::Consumer,
             segment,
             end,

@@ -1,14 +1,16 @@
 //! Starts the disk reads for the bytes that a segment's cached ranges lack.
 
+use std::cell::RefCell;
 use std::ops::Range;
 use std::rc::Rc;
 
+use corelog_log_core::ReadError;
 use corelog_log_core::partition::{Bounds, read_ahead_step};
 use corelog_log_core::reading::wait_for_memory;
 use corelog_log_core::resources::{Need, Resources};
 use corelog_log_core::segments::{RangeRead, SegmentRange};
 use corelog_log_scheduler::{IoClass, IoKind};
-use corelog_runtime::{BLOCK, Charge};
+use corelog_runtime::{BLOCK, Charge, ReadBuffer};
 use futures_util::FutureExt;
 
 use super::span::SegmentSpan;
@@ -59,15 +61,23 @@ impl SegmentSpan {
         (parts, memory)
     }
 
-    /// The ranges that cover `wanted`, with their reads started. `None` if there is no memory.
+    /// The ranges that cover `wanted`, claimed and with their reads started.
+    /// `None` if there is no memory.
     pub(crate) async fn load(
         &self,
         resources: &Rc<Resources>,
         wanted: Range<u64>,
         bounds: &Bounds,
+        mut claim: impl FnMut(&Rc<SegmentRange>),
     ) -> Option<Vec<Rc<SegmentRange>>> {
         let memory = &resources.memory;
         let (mut parts, missing) = self.parts(wanted.clone());
+        // So that the missing parts do not evict the others.
+        for part in &parts {
+            if let Part::Cached(range) = part {
+                claim(range);
+            }
+        }
         // A response needs only its first batch to make progress.
         let need = match bounds.is_first {
             true => Need::Consumer,
@@ -91,11 +101,31 @@ impl SegmentSpan {
                 self.start_read(resources, bytes, own, Urgency::Awaited)
             }
         });
-        Some(ranges.collect())
+        Some(ranges.inspect(claim).collect())
+    }
+
+    /// The start of `wanted` from one range. Only a consumer adds a missing one, if memory is free.
+    pub(crate) async fn read_cached(
+        &self,
+        resources: &Rc<Resources>,
+        wanted: Range<u64>,
+    ) -> Result<Option<ReadBuffer>, ReadError> {
+        let range = match self.part_at(wanted.clone()) {
+            _ if wanted.is_empty() => None,
+            Part::Cached(range) => Some(range),
+            Part::Missing(_) if !self.keeps_ranges => None,
+            Part::Missing(bytes) => self.try_load(resources, bytes, Urgency::Awaited),
+        };
+        let Some(range) = range else { return Ok(None) };
+        let _claim = range.claim(self.keeps_ranges);
+        self.seen.borrow_mut().push(Rc::downgrade(&range));
+        range.admit();
+        range.wait_for_read().await;
+        range.take_error().map_or(Ok(range.slice(wanted)), Err)
     }
 
     /// Starts a read of missing bytes, unless it would evict what a reader is about to take.
-    pub(crate) fn load_ahead(
+    pub(crate) fn try_load(
         &self,
         resources: &Rc<Resources>,
         bytes: Range<u64>,
@@ -122,7 +152,13 @@ impl SegmentSpan {
             }
             .boxed_local()
         });
-        let (span, shared) = (self.clone(), Rc::clone(resources));
+        let span = SegmentSpan {
+            segment: Rc::clone(&self.segment),
+            ranges: Rc::clone(&self.ranges),
+            seen: RefCell::default(),
+            ..*self
+        };
+        let shared = Rc::clone(resources);
         let read = Box::pin(async move {
             let file = span.file(&shared).await?;
             let read = span.read_exact(&file, position, length as usize);

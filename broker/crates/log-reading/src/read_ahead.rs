@@ -117,10 +117,12 @@ impl ReadAhead {
         while self.gathered_end() < end {
             // So as not to wait while holding memory.
             self.here = BufferChain::default();
-            let Some(ranges) = span.load(resources, self.position..end, bounds).await else {
+            let loaded = span.load(resources, self.position..end, bounds, |it| {
+                self.claim(span, it)
+            });
+            let Some(ranges) = loaded.await else {
                 return Ok(false);
             };
-            ranges.iter().for_each(|range| self.claim(span, range));
             for range in ranges {
                 if !self.take(span, &range).await {
                     match range.take_error() {
@@ -140,6 +142,7 @@ impl ReadAhead {
     /// Appends the range that continues what is here. Returns false if its read fails.
     async fn take(&mut self, span: &SegmentSpan, range: &Rc<SegmentRange>) -> bool {
         self.claim(span, range);
+        span.seen.borrow_mut().push(Rc::downgrade(range));
         range.wait_for_read().await;
         self.here.push_range(range, self.gathered_end()..span.end)
     }
@@ -149,7 +152,7 @@ impl ReadAhead {
             .claims
             .insert(range.bytes.end, range.claim(span.keeps_ranges));
         // It must not wait behind the throttled reader that has started this read.
-        if earlier.is_none() && self.urgency != Urgency::Throttled {
+        if earlier.is_none_or(|it| it.bytes() == 0) && self.urgency != Urgency::Throttled {
             range.admit();
         }
     }
@@ -273,7 +276,7 @@ impl ReadAhead {
                 {
                     None
                 }
-                Part::Missing(bytes) => span.load_ahead(resources, bytes, self.urgency),
+                Part::Missing(bytes) => span.try_load(resources, bytes, self.urgency),
             };
             let Some(range) = range else { return };
             self.claim(span, &range);

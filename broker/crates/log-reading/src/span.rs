@@ -1,24 +1,28 @@
 //! The part of a segment that is in its file when a read begins.
 
+use std::cell::RefCell;
 use std::io;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 use corelog_log_core::ReadError;
 use corelog_log_core::reading::{BatchPrefix, PEEK_BYTES};
 use corelog_log_core::resources::Resources;
-use corelog_log_core::segments::{FileGuard, ScanStart, Segment, SegmentRanges, Source, walk};
+use corelog_log_core::segments::{
+    FileGuard, ScanStart, Segment, SegmentRange, SegmentRanges, Source, walk,
+};
 use corelog_protocol::Offset;
 use corelog_protocol::record::BATCH_HEADER_BYTES;
 use corelog_runtime::ReadBuffer;
 
 /// A snapshot of a segment's readable range.
-#[derive(Clone)]
 pub(crate) struct SegmentSpan {
     pub(crate) segment: Rc<Segment>,
     /// Those of the segment at the time of the snapshot, or a repair's own.
     pub(crate) ranges: Rc<SegmentRanges>,
     /// Whether the ranges that the read takes stay cached.
     pub(crate) keeps_ranges: bool,
+    /// The ranges that the read has looked at.
+    pub(crate) seen: RefCell<Vec<Weak<SegmentRange>>>,
     /// Bytes of the segment that are in its file.
     pub(crate) end: u64,
     /// Whether the whole segment is in its file.
@@ -30,17 +34,17 @@ pub(crate) struct SegmentSpan {
 }
 
 impl SegmentSpan {
-    /// At least a batch header from the cache, or else `length` bytes from the disk, which are not
-    /// cached. Returns fewer at the end of the span.
+    /// Reads for a search: up to `length` bytes, and at least a batch header unless the span ends.
     pub(crate) async fn read(
         &self,
-        resources: &Resources,
+        resources: &Rc<Resources>,
         position: u64,
         length: usize,
     ) -> Result<ReadBuffer, ReadError> {
         let length = self.end.saturating_sub(position).min(length as u64);
-        let range = self.ranges.at(position).ok();
-        let cached = range.and_then(|it| it.slice(position..position + length));
+        let cached = self
+            .read_cached(resources, position..position + length)
+            .await?;
         if let Some(cached) = cached.filter(|it| it.len() >= BATCH_HEADER_BYTES) {
             return Ok(cached);
         }
@@ -48,6 +52,17 @@ impl SegmentSpan {
         let file = self.file(resources).await?;
         let buffer = self.read_exact(&file, position, length as usize).await?;
         Ok(buffer.with_charge(charge))
+    }
+
+    /// Evicts the ranges that may have caused a corruption error, since the next disk read may bring
+    /// other bytes. Returns whether the batch at `position` had passed its check before.
+    pub(crate) fn evict_seen(&self, position: u64) -> bool {
+        let mut was_verified = false;
+        for range in self.seen.take().iter().filter_map(Weak::upgrade) {
+            was_verified |= range.is_verified(position..position + 1);
+            range.evict();
+        }
+        was_verified
     }
 
     pub(crate) async fn read_exact(

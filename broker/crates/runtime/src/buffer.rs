@@ -17,8 +17,8 @@ use std::rc::Rc;
 use bytes::BufMut;
 use bytes::buf::UninitSlice;
 
+use super::allocator::releasing_freed_memory;
 use super::memory::Memory;
-use super::read_buffer::ReadBuffer;
 use super::sync::{Permit, Semaphore};
 
 /// The unit of direct I/O. Devices may accept less, but file systems perform best with whole pages.
@@ -134,21 +134,14 @@ impl BufferPool {
     }
 
     /// Returns the pages of the buffers that `free` drops to the kernel. The allocator would keep
-    /// them for as long as the thread is idle.
+    /// them for as long as the thread is idle. Memory that is only charged needs a `ReleasingAllocator`
+    /// for that.
     #[doc(hidden)]
     pub fn releasing_to_kernel<T>(&self, free: impl FnOnce() -> T) -> T {
         self.pool.releases_to_kernel.set(true);
-        let result = free();
+        let result = releasing_freed_memory(free);
         self.pool.releases_to_kernel.set(false);
         result
-    }
-
-    /// Drops the result of a read, so that [`BufferPool::releasing_to_kernel`] applies to it.
-    #[doc(hidden)]
-    pub fn discard(&self, buffer: ReadBuffer) {
-        if self.pool.releases_to_kernel.get() {
-            buffer.release_to_kernel();
-        }
     }
 
     /// Allocates `len` bytes, a multiple of [`BLOCK`]. Reused memory keeps its old contents.

@@ -75,14 +75,6 @@ impl ReadBuffer {
         bytes::Bytes::copy_from_slice(self)
     }
 
-    /// Takes the pages out of the resident set, if this is the last slice.
-    pub(super) fn release_to_kernel(self) {
-        #[cfg(not(feature = "glommio"))]
-        if let Bytes::Direct(whole) = self.bytes {
-            whole.release_to_kernel();
-        }
-    }
-
     /// Returns a subslice. The range is relative to this buffer.
     #[inline]
     pub fn slice(&self, range: Range<usize>) -> Self {

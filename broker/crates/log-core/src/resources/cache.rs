@@ -11,8 +11,9 @@ use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::rc::{Rc, Weak};
+use std::time::Duration;
 
-use corelog_runtime::{BLOCK, BufferPool};
+use corelog_runtime::{BLOCK, BufferPool, Instant, now};
 use corelog_types::TopicPartition;
 
 use super::cache_extension::ExtensionLimit;
@@ -20,6 +21,8 @@ use super::cached_ranges::{CachedRanges, Evict, RangeEntry};
 
 /// Eviction visits every cached log, so it frees this fraction of the budget more than was asked.
 const STEP_DIVISOR: usize = 32;
+/// After a visit has found all chunks needed, ranges replace each other for this long without one.
+const VISIT_INTERVAL: Duration = Duration::from_millis(100);
 
 pub struct Cache {
     pub(super) pool: BufferPool,
@@ -28,6 +31,8 @@ pub struct Cache {
     /// Includes every log that has cached chunks.
     logs: RefCell<BTreeMap<TopicPartition, Weak<dyn CachedLog>>>,
     pub(super) ranges: Rc<CachedRanges>,
+    /// When the last eviction ran, if it left only chunks that outlast all ranges.
+    all_needed_at: Cell<Option<Instant>>,
 }
 
 /// Who will read a cached chunk or range, in the order of eviction.
@@ -83,6 +88,7 @@ impl Cache {
             size,
             extension_limit: ExtensionLimit::default(),
             logs: RefCell::default(),
+            all_needed_at: Cell::default(),
         }
     }
 
@@ -128,6 +134,27 @@ impl Cache {
                 return;
             }
         }
+    }
+
+    /// Like [`Cache::make_room_up_to`], but a scan does not visit all logs for each of its reads.
+    pub(super) fn make_room_for_range(&self, need: Need, bytes: usize) {
+        if self
+            .all_needed_at
+            .get()
+            .is_some_and(|at| at.elapsed() < VISIT_INTERVAL)
+        {
+            while bytes.next_multiple_of(BLOCK) + self.size.bookkeeping.get()
+                > self.pool.available()
+                && self.bytes() >= self.pool.extension() + BLOCK
+                && self.ranges.first_need().is_some_and(|it| it <= need)
+            {
+                self.ranges.evict_one(u64::MAX);
+            }
+            if need < Need::Consumer {
+                return;
+            }
+        }
+        self.make_room_up_to(need, bytes);
     }
 
     #[cold]
@@ -224,6 +251,10 @@ impl Cache {
                 order.extend(log.oldest(*needs).map(|oldest| Reverse((oldest, index))));
             }
         }
+        let are_all_needed = order
+            .peek()
+            .is_some_and(|Reverse(((need, _), _))| *need >= Need::Consumer);
+        self.all_needed_at.set(are_all_needed.then(now));
         before - self.bytes()
     }
 }

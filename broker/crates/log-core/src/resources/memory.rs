@@ -3,8 +3,8 @@
 //! Waits for memory cannot deadlock. Appends and reads acquire all they need in one step, hold no
 //! pool memory while waiting, and are served in FIFO order. Tails and caches can be emptied without
 //! pool memory. Append reservations are held while their batches wait to be copied, so no request
-//! may be large enough to need their share. A compaction or a stalled consumer is aborted when it
-//! [blocks a waiter](Memory::blocks_a_waiter).
+//! may be large enough to need their share. A compaction is aborted, and a response releases its
+//! records, when it [blocks a waiter](Memory::blocks_a_waiter).
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -129,7 +129,7 @@ impl Memory {
         if is_kept {
             self.cache.extend_for_range(bytes);
         }
-        self.cache.make_room_up_to(need, bytes);
+        self.cache.make_room_for_range(need, bytes);
         self.reads.charge(bytes).ok()
     }
 

@@ -234,14 +234,6 @@ impl SegmentRange {
     }
 }
 
-impl Drop for SegmentRange {
-    fn drop(&mut self) {
-        if let Some(buffer) = self.buffer.take() {
-            self.pool.discard(buffer);
-        }
-    }
-}
-
 /// Makes a range outlast those that have been read. It holds no memory.
 pub struct RangeClaim(Weak<SegmentRange>);
 

@@ -326,7 +326,7 @@ impl Segment {
     }
 
     /// Makes later reads go to the disk, whatever the reads in progress bring.
-    pub fn forget_ranges(&self) {
+    pub(crate) fn forget_ranges(&self) {
         if let Some(ranges) = self.ranges.take() {
             ranges.evict_all();
         }

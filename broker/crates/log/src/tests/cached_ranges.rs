@@ -180,6 +180,16 @@ fn a_seek_in_a_cached_backlog_reads_no_disk() {
 }
 
 #[test]
+fn a_repeated_seek_reads_no_disk() {
+    with_backlog(1, async |it| {
+        it.fetch(29).await.unwrap();
+        let before = it.disk.bytes_read();
+        it.fetch(29).await.unwrap();
+        assert_eq!(it.disk.bytes_read(), before);
+    });
+}
+
+#[test]
 fn the_brokers_own_reads_and_a_deleted_partition_leave_nothing_cached() {
     with_backlog(2, async |it| {
         let (shard, end) = (&it.rig.shard, it.log.log_end_offset());
@@ -224,10 +234,18 @@ fn a_corrupt_batch_is_neither_served_nor_kept() {
     with_backlog(1, async |it| {
         let flip = || it.disk.flip_bit(Path::new(SEGMENT), 70_000, 0).unwrap();
         flip();
+        it.fetch(29).await.unwrap();
         for read in join_all([it.fetch(0), it.fetch(0)]).await {
             assert_eq!(read.unwrap().next_offset, Offset::new(2));
         }
         assert!(matches!(it.fetch(2).await, Err(ReadError::Corrupt { .. })));
+        let before = it.rig.shard.stats().read_bytes;
+        it.fetch(29).await.unwrap();
+        assert_eq!(
+            it.rig.shard.stats().read_bytes,
+            before,
+            "the rest of the segment stays cached"
+        );
         flip();
         assert_eq!(it.consume().await, [1; 32]);
     });

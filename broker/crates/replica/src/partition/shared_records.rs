@@ -1,7 +1,7 @@
 //! Fetched batches in a form that can cross to another shard.
 
 use bytes::Bytes;
-use corelog_log::LogSlice;
+use corelog_log::{LogSlice, ReadBatches};
 
 use super::request::FetchedData;
 
@@ -10,8 +10,10 @@ use super::request::FetchedData;
 #[non_exhaustive]
 pub enum SharedRecords {
     Copy(Bytes),
-    /// They keep at most twice their size in memory.
-    Slices(Box<[Bytes]>),
+    Slices {
+        slices: Box<[Bytes]>,
+        held_bytes: usize,
+    },
 }
 
 impl SharedRecords {
@@ -22,25 +24,42 @@ impl SharedRecords {
         match data {
             // A read that reaches the tail ends there.
             FetchedData::Local(read) if matches!(read.slices.last(), Some(LogSlice::Disk(_))) => {
-                Some(Self::share(&read.slices))
+                Some(Self::share(read))
             }
             _ => None,
         }
     }
 
-    fn share(slices: &[LogSlice]) -> Self {
-        let shared = slices.iter().map(|slice| match slice {
-            LogSlice::Disk(buffer) if 2 * buffer.len() >= buffer.held_bytes() => buffer.to_shared(),
-            _ => Bytes::copy_from_slice(slice),
+    fn share(read: &ReadBatches) -> Self {
+        let (is_dense, mut held_bytes) = (read.held_bytes() <= 2 * read.bytes, 0);
+        let shared = read.slices.iter().map(|slice| match slice {
+            LogSlice::Disk(buffer) if is_dense || buffer.held_bytes() <= 2 * buffer.len() => {
+                held_bytes += buffer.held_bytes();
+                buffer.to_shared()
+            }
+            _ => {
+                held_bytes += slice.len();
+                Bytes::copy_from_slice(slice)
+            }
         });
-        Self::Slices(shared.collect())
+        let slices = shared.collect();
+        Self::Slices { slices, held_bytes }
+    }
+
+    /// The memory that they keep alive, which is at most twice their size.
+    #[inline]
+    pub fn held_bytes(&self) -> usize {
+        match self {
+            Self::Copy(bytes) => bytes.len(),
+            Self::Slices { held_bytes, .. } => *held_bytes,
+        }
     }
 
     #[inline]
     pub fn len(&self) -> usize {
         match self {
             Self::Copy(bytes) => bytes.len(),
-            Self::Slices(slices) => slices.iter().map(Bytes::len).sum(),
+            Self::Slices { slices, .. } => slices.iter().map(Bytes::len).sum(),
         }
     }
 
@@ -55,7 +74,7 @@ impl SharedRecords {
         match self {
             Self::Copy(bytes) if bytes.is_empty() => &[],
             Self::Copy(bytes) => std::slice::from_ref(bytes),
-            Self::Slices(slices) => slices,
+            Self::Slices { slices, .. } => slices,
         }
     }
 }

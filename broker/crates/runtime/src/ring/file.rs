@@ -15,7 +15,6 @@ use rustix::fs::{OFlags, fcntl_setfl, fstatfs};
 
 use super::super::buffer::BLOCK;
 use super::super::fs::OpenMode;
-use super::super::memory::release_pages;
 use super::descriptor::Descriptor;
 use super::file_call::{FileCall, Submission, Transfer};
 use super::operations::{Operation, OwnedResources};
@@ -185,16 +184,6 @@ impl AsFd for File {
 pub(crate) struct ReadBytes {
     buffer: Arc<Buffer>,
     len: usize,
-}
-
-impl ReadBytes {
-    /// Takes the pages out of the resident set, unless a clone remains.
-    pub(crate) fn release_to_kernel(self) {
-        if let Some(buffer) = Arc::into_inner(self.buffer) {
-            // SAFETY: this was the buffer's last owner.
-            unsafe { release_pages(buffer.start(), buffer.len()) };
-        }
-    }
 }
 
 impl AsRef<[u8]> for ReadBytes {

@@ -334,7 +334,7 @@ impl FetchSession {
         let permit = log
             .fetch_memory()
             .try_resize_permit(permit.split_off(records.len()), records.len())?;
-        let charge = log.charge_copy(records.len());
+        let charge = log.charge_copy(records.held_bytes());
         Some(FetchedData::Forwarded(CopiedData::shared(
             records, permit, charge,
         )))
