@@ -1,6 +1,8 @@
 //! The command line.
 
+mod clients;
 mod openmessaging;
+mod thresholds;
 
 use std::path::PathBuf;
 
@@ -15,6 +17,11 @@ use corelog_testbed::quantity::ByteSize;
 use corelog_verify::ClusterArgs;
 
 pub(crate) use openmessaging::{MergeArgs, OpenMessagingArgs, Share, is_yaml};
+pub(crate) use thresholds::ThresholdArgs;
+
+/// The longest `--duration`. Only FILE.yaml checks its records in bounded memory, and may run longer.
+const HOUR_S: u64 = 3600;
+const WEEK_S: u32 = 7 * 24 * 3600;
 
 /// Help text that defines the ceilings in the report.
 const SHARES: &str = "\
@@ -42,7 +49,8 @@ Ceilings, measured in the same run on the same cores and disk:
 CPU time is that of the broker's threads and, beside it, of the ceiling's server in the same run,
 for each GB (10^9 bytes) of records.
 
-The exit code is 0 only if every record sent was acknowledged and came back as it was sent.";
+The exit code is 0 only if every record sent was acknowledged and came back as it was sent. It
+is 3 if a threshold was missed. The first line of a report is its verdict.";
 
 /// Measure Corelog's throughput and latency against the limits of this machine.
 ///
@@ -69,7 +77,7 @@ pub(crate) struct Args {
 
     /// Settings of TLS and SASL for --brokers and --against: Kafka's client properties, with Java's
     /// or librdkafka's names. If one of them has Corelog's own protocol, or as a variable, only
-    /// for that protocol
+    /// for that protocol. The file's producer and consumer settings apply to all brokers
     #[arg(
         long,
         visible_alias = "command-config",
@@ -107,8 +115,9 @@ pub(crate) struct Args {
     pub(crate) workloads: Vec<String>,
 
     /// Also measure these brokers, alternating with the first, and show the ratio of each result.
-    /// Same syntax as --brokers, or `kafka` for the embedded broker's Kafka listener
-    #[arg(long, value_name = "LIST", conflicts_with_all = ["verify", "histograms"])]
+    /// Same syntax as --brokers, or `kafka` for the embedded broker's Kafka listener. With FILE.yaml
+    /// and kafka://, the embedded broker is measured through the same Kafka client
+    #[arg(long, value_name = "LIST", conflicts_with_all = ["verify", "histograms", "share", "openmessaging_output"])]
     pub(crate) against: Option<Against>,
 
     /// Topic to use. An existing topic is appended to and kept; without this flag, temporary topics
@@ -135,8 +144,8 @@ pub(crate) struct Args {
 
     /// Approximate length of the run in seconds (3 to 3600). Default: 60; 30 for the full report,
     /// without its sustained and steady rows; 120 to measure --transactions. With --workload: the
-    /// measured time of each workload
-    #[arg(long, value_name = "SECONDS", value_parser = seconds::<3, 3600>)]
+    /// measured time of each workload, for FILE.yaml up to a week (168h)
+    #[arg(long, value_name = "SECONDS", value_parser = seconds::<3, WEEK_S>)]
     pub(crate) duration: Option<u64>,
 
     /// Producers, each with connections of its own (1 to 2000). Default: 1; in the short report, one
@@ -270,7 +279,13 @@ pub(crate) struct Args {
     pub(crate) data_dir: PathBuf,
 
     #[command(flatten)]
+    pub(crate) clients: clients::ClientArgs,
+
+    #[command(flatten)]
     pub(crate) openmessaging: OpenMessagingArgs,
+
+    #[command(flatten)]
+    pub(crate) thresholds: ThresholdArgs,
 
     #[command(flatten)]
     pub(crate) of_cluster: ClusterArgs,
@@ -307,8 +322,13 @@ impl Args {
             (self.format, self.output) = (merge.format, merge.output);
             (self.html, self.histograms) = (merge.html, merge.histograms);
             self.openmessaging.openmessaging_output = merge.openmessaging_output;
-        } else if let Err(why) = self.check_openmessaging() {
+            self.thresholds = merge.thresholds;
+        } else if let Err(why) = self.check_openmessaging().and(self.check_thresholds()) {
             return Err(Self::command().error(ErrorKind::ArgumentConflict, why));
+        }
+        if self.duration > Some(HOUR_S) && self.openmessaging_file().is_none() {
+            let why = "--duration above 3600 seconds needs --workload FILE.yaml";
+            return Err(Self::command().error(ErrorKind::ValueValidation, why));
         }
         if self.streams {
             let duration = self.duration_s();
@@ -389,6 +409,7 @@ impl Args {
             || self.html.is_some()
             || self.histograms.is_some()
             || self.against.is_some()
+            || self.thresholds.baseline.is_some()
             || self.topic.is_some()
             || self.records.is_some()
             || self.rate.is_some()
@@ -500,7 +521,16 @@ mod tests {
 
     #[test]
     fn contradictions_and_values_out_of_range_are_rejected() {
-        let rejected: [&[&str]; 28] = [
+        let rejected: &[&[&str]] = &[
+            &["--duration", "2h"],
+            &["--max-p99", "NaN"],
+            &["--verify", "--max-p99", "5"],
+            &["--against", "a:1", "--min-rate", "5"],
+            &["--max-regression", "5"],
+            &["--sweep", "5,6"],
+            &["--sweep", "5,0", "--workload", "a.yaml"],
+            &["--sweep", "5", "--rate", "5", "--workload", "a.yaml"],
+            &["--rounds", "2", "--workload", "a.yaml"],
             &["--secure", "d", "-b", "a:1"],
             &["--secure", "d", "--verify", "--transactions"],
             &["--streams"],

@@ -16,24 +16,30 @@ use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::slice;
 
-use anyhow::{Context, Error, Result};
+use anyhow::{Context, Error, Result, bail, ensure};
 use clap::Parser;
-use corelog_bench_load::servers::Against;
 use corelog_embedded::logging;
 use corelog_telemetry::printable::printable_lines;
+use corelog_testbed::throttling::Throttling;
 use corelog_testbed::{cores, interrupt};
 
-use args::{Args, Command, Format};
-use output::{OutputFile, ReportFiles, show};
+use args::{Args, Command};
+use output::{OutputFile, ReportFiles, conclude, failure_without_figures, show};
 use plan::Plan;
 use plan::openmessaging::OpenMessagingPlan;
 use plan::workload::presets::{self, Preset};
 use render::compare::{Comparison, Run};
 use render::side_by_side::SideBySide;
 use render::{page, text};
-use run::side_by_side::Rounds;
+use results::outcome::{Outcome, Status};
+use results::sweep::Sweep;
+use results::thresholds::{Baseline, Thresholds};
 use run::transactions;
+
+/// 1 is a failed run, and 2 a wrong command line.
+const THRESHOLD_MISSED: u8 = 3;
 
 /// Runs the command that this process was started with. `version` is what `--version` prints.
 pub fn main(version: &'static str) -> ExitCode {
@@ -41,7 +47,12 @@ pub fn main(version: &'static str) -> ExitCode {
     if let Some(code) = corelog_verify::serve_if_called() {
         return code;
     }
-    let args = Args::parse().checked().unwrap_or_else(|error| error.exit());
+    let code = run_command(Args::parse().checked().unwrap_or_else(|error| error.exit()));
+    interrupt::report_at_exit();
+    code
+}
+
+fn run_command(mut args: Args) -> ExitCode {
     let is_cluster = args.of_cluster.cluster.is_some();
     // The embedded broker and the clients log; only what needs attention is shown.
     logging::start(if args.verify && (args.transactions || is_cluster) {
@@ -52,44 +63,48 @@ pub fn main(version: &'static str) -> ExitCode {
     });
     if let Some(command) = &args.command {
         return exit_code(match command {
-            Command::Compare { reports, html } => compare(reports, html.as_deref()).map(|()| true),
+            Command::Compare { reports, html } => {
+                compare(reports, html.as_deref()).map(|()| Status::Valid)
+            }
             Command::Merge(of) => merge(&args, &of.reports),
-            Command::Workloads { name } => show_workloads(name.as_deref()).map(|()| true),
+            Command::Workloads { name } => show_workloads(name.as_deref()).map(|()| Status::Valid),
         });
     }
-    if let Err(error) = run::init_security(&args) {
+    if let Err(error) = run::set_up(&mut args) {
         return failed(&error);
     }
     if args.probe {
-        return exit_code(run::probe::run(&args).map(|()| true));
+        return exit_code(run::probe::run(&args).map(|()| Status::Valid));
     }
     if args.verify {
         return exit_code(run_verification(&args));
     }
     if args.transactions {
-        return exit_code(run_transactions(&args).map(|()| true));
+        return exit_code(run_transactions(&args).map(|()| Status::Valid));
     }
-    let is_good = match &args.against {
-        Some(against) => run_against(&args, against).map(|()| true),
-        None => run(&args),
+    let status = match args.has_rounds() {
+        true => run_rounds(&args),
+        false => run(&args),
     };
-    match interrupt::requested() {
+    // A failure is part of the status, unless it came after the measurement.
+    match interrupt::requested() && interrupt::failure().is_none() {
         true => ExitCode::from(interrupt::EXIT_CODE),
-        false => exit_code(is_good),
+        false => exit_code(status),
     }
 }
 
-fn exit_code(is_good: Result<bool>) -> ExitCode {
-    match is_good {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
+fn exit_code(status: Result<Status>) -> ExitCode {
+    match status {
+        Ok(Status::Failed) => ExitCode::FAILURE,
+        Ok(Status::ThresholdMissed) => ExitCode::from(THRESHOLD_MISSED),
+        Ok(_) => ExitCode::SUCCESS,
         Err(error) => failed(&error),
     }
 }
 
 fn failed(error: &Error) -> ExitCode {
     if interrupt::requested() {
-        return ExitCode::from(interrupt::EXIT_CODE);
+        return ExitCode::from(interrupt::exit_code());
     }
     eprintln!("corelog-bench: {}", printable_lines(&format!("{error:#}")));
     ExitCode::FAILURE
@@ -101,6 +116,9 @@ fn read_reports(paths: &[PathBuf]) -> Result<Vec<Run>> {
     for path in paths {
         let name = path.display().to_string();
         let text = fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
+        if let Some(reason) = failure_without_figures(&text) {
+            bail!("{name} has no figures, because its run failed: {reason}");
+        }
         let read = page::runs_in(&text, &name);
         runs.extend(read.with_context(|| {
             format!("{name} is no report of a run with --format json or --html")
@@ -109,11 +127,31 @@ fn read_reports(paths: &[PathBuf]) -> Result<Vec<Run>> {
     Ok(runs)
 }
 
-fn merge(args: &Args, reports: &[PathBuf]) -> Result<bool> {
+/// Reads the baseline before the run, which may replace its file.
+fn thresholds(args: &Args) -> Result<Thresholds> {
+    let flags = &args.thresholds;
+    let baseline = flags.baseline.as_ref().map(|path| {
+        let mut runs = read_reports(slice::from_ref(path))?;
+        let refusal = format!("{} cannot be the baseline", path.display());
+        ensure!(
+            runs.len() == 1,
+            "{refusal}: name the report of a single run"
+        );
+        Baseline::new(runs.remove(0).report, flags.max_regression).context(refusal)
+    });
+    Ok(Thresholds {
+        max_p99_us: flags.max_p99.map(|millis| millis * 1e3),
+        min_rate: flags.min_rate,
+        baseline: baseline.transpose()?,
+    })
+}
+
+fn merge(args: &Args, reports: &[PathBuf]) -> Result<Status> {
     let reports = read_reports(reports)?.into_iter();
     let mut report = results::merge::merge(reports.map(|it| (it.name, it.report)).collect())?;
     report.command = format!("{}; {}", report.command, run::command_line());
-    ReportFiles::create(args)?.write(args, Ok(report))
+    let thresholds = thresholds(args)?;
+    ReportFiles::create(args)?.write(args, &thresholds, Ok(report))
 }
 
 fn compare(reports: &[PathBuf], html: Option<&Path>) -> Result<()> {
@@ -135,60 +173,70 @@ fn show_workloads(name: Option<&str>) -> Result<()> {
     Ok(())
 }
 
-/// False if a fault was found.
-fn run_verification(args: &Args) -> Result<bool> {
-    let outcome = corelog_verify::run(&args.verification()?)?;
-    let text = match args.format() {
-        Format::Text => outcome.text,
-        Format::Json => outcome.json + "\n",
-    };
-    show(args, &text)?;
-    Ok(outcome.is_good)
+fn run_verification(args: &Args) -> Result<Status> {
+    let verified = corelog_verify::run(&args.verification()?)?;
+    let mut outcome = Outcome::default();
+    if !verified.is_good {
+        outcome.add(Status::Failed, "a check failed; the report has the details");
+    }
+    outcome.add_early_end("only a part of the run was checked");
+    let fields: serde_json::Value = serde_json::from_str(&verified.json)?;
+    show(
+        args,
+        &format!("{outcome}{}", verified.text),
+        &outcome.clone().ahead_of(fields),
+    )?;
+    Ok(outcome.status)
 }
 
 fn run_transactions(args: &Args) -> Result<()> {
     let plan = transactions::Plan::new(args, &cores::available())?;
     interrupt::watch()?;
+    let throttling = Throttling::now();
     let report = transactions::run(&plan)?;
-    let text = match args.format() {
-        Format::Text => report.to_string(),
-        Format::Json => serde_json::to_string_pretty(&report).context("cannot write JSON")? + "\n",
-    };
-    show(args, &text)
+    let mut outcome = Outcome::default();
+    outcome.add_throttling(throttling.share_since());
+    show(
+        args,
+        &format!("{outcome}{report}"),
+        &outcome.ahead_of(report),
+    )
 }
 
-fn run_against(args: &Args, against: &Against) -> Result<()> {
+fn run_rounds(args: &Args) -> Result<Status> {
     // Validate the arguments before creating any file.
     Plan::new(args, &cores::available())?;
-    let html = OutputFile::create(args.html.as_deref())?;
+    let files = ReportFiles::create(args)?;
     interrupt::watch()?;
-    let measured = match run::side_by_side::run(args, against) {
-        Ok(Rounds { names, reports }) => SideBySide::new(names, reports),
-        Err(error) => return Err(html.write_failure(error)),
+    let rounds = match run::side_by_side::run(args) {
+        Ok(rounds) => rounds,
+        Err(error) => return Err(files.write_failure(args, error)),
     };
-    if measured.is_empty() {
-        // Interrupted before the first result.
-        return Ok(());
-    }
-    let text = match args.format() {
-        Format::Text => measured.to_text(),
-        Format::Json => measured.to_json().context("cannot write JSON")? + "\n",
+    let html = files.html;
+    let outcome = if args.openmessaging.sweep.is_empty() {
+        let measured = SideBySide::new(rounds);
+        show(args, &measured.to_text(), &measured.json())?;
+        html.write(|out| Ok(out.write_all(page::of_two(&measured).as_bytes())?))?;
+        measured.outcome
+    } else {
+        let sweep = Sweep::new(rounds);
+        show(args, &sweep.to_text(), &sweep)?;
+        html.write(|out| Ok(out.write_all(page::of_sweep(&sweep).as_bytes())?))?;
+        sweep.outcome
     };
-    show(args, &text)?;
-    html.write(|out| Ok(out.write_all(page::of_two(&measured).as_bytes())?))
+    Ok(conclude(args, &outcome))
 }
 
-/// False if records were lost.
-fn run(args: &Args) -> Result<bool> {
-    let cores = cores::available();
+fn run(args: &Args) -> Result<Status> {
+    let (cores, thresholds) = (cores::available(), thresholds(args)?);
     if let Some(path) = args.openmessaging_file() {
         let plan = OpenMessagingPlan::new(args, path, &cores)?;
         let files = ReportFiles::create(args)?;
         interrupt::watch()?;
-        return files.write(args, run::openmessaging(&plan));
+        return files.write(args, &thresholds, run::openmessaging(&plan));
     }
     let plan = Plan::new(args, &cores)?;
     let files = ReportFiles::create(args)?;
     interrupt::watch()?;
-    files.write(args, run::suite(&plan))
+    files.write(args, &thresholds, run::suite(&plan))
 }

@@ -6,15 +6,19 @@ use std::path::Path;
 
 use anyhow::{Context, Error, Result, ensure};
 use corelog_telemetry::printable::{PrintableJson, printable_lines};
+use corelog_testbed::interrupt;
+use serde::{Deserialize, Serialize};
 
 use crate::args::{Args, Format};
 use crate::render::{histograms, openmessaging, page};
 use crate::results::Report;
+use crate::results::outcome::{Outcome, Status};
+use crate::results::thresholds::Thresholds;
 use crate::run::{RecordsLost, command_line};
 
 /// The files that a report goes to besides `--output`.
 pub(crate) struct ReportFiles<'a> {
-    html: OutputFile<'a>,
+    pub(crate) html: OutputFile<'a>,
     histograms: OutputFile<'a>,
     openmessaging: OutputFile<'a>,
 }
@@ -35,23 +39,28 @@ impl<'a> ReportFiles<'a> {
         })
     }
 
-    /// Shows the report, writes the files, and returns whether the run was valid.
-    pub(crate) fn write(self, args: &Args, report: Result<Report>) -> Result<bool> {
-        let report = match report {
+    /// Checks the thresholds, shows the report and writes the files.
+    pub(crate) fn write(
+        self,
+        args: &Args,
+        thresholds: &Thresholds,
+        report: Result<Report>,
+    ) -> Result<Status> {
+        let mut report = match report {
             Ok(report) => report,
-            Err(error) => return Err(self.html.write_failure(error)),
+            Err(error) => return Err(self.write_failure(args, error)),
         };
-        let text = match args.format() {
-            Format::Text => report.to_text(),
-            Format::Json => report.to_json().context("cannot write JSON")? + "\n",
-        };
-        show(args, &text)?;
+        report.thresholds = thresholds.check(&report);
+        let notes = thresholds.baseline.as_ref().map(|it| it.notes(&report));
+        report.notes.extend(notes.unwrap_or_default());
+        show(args, &report.to_text(), &report.json())?;
+        let status = conclude(args, &report.outcome());
         self.html
             .write(|out| Ok(out.write_all(page::page(&report).as_bytes())?))?;
         self.histograms
             .write(|out| histograms::write(&report, out))?;
         let Some(results) = &report.openmessaging else {
-            return Ok(report.is_good());
+            return Ok(status);
         };
         let is_kafka = report.settings.brokers.contains("://");
         let driver = if is_kafka {
@@ -59,12 +68,41 @@ impl<'a> ReportFiles<'a> {
         } else {
             "Corelog"
         };
-        let json = || openmessaging::to_json(results, driver);
+        let json = || {
+            report
+                .outcome()
+                .ahead_of(openmessaging::to_json(results, driver))
+        };
         self.openmessaging
             .write(|out| Ok(writeln!(out, "{}", serde_json::to_string_pretty(&json())?)?))?;
-        results
-            .fault()
-            .map_or(Ok(report.is_good()), |fault| Err(Error::msg(fault)))
+        Ok(status)
+    }
+
+    /// Replaces each file with the verdict if the brokers lost records, died or ran out of disk
+    /// space, so that an earlier report is not taken for this run's. Other errors change no file.
+    pub(crate) fn write_failure(self, args: &Args, error: Error) -> Error {
+        let mut outcome = Outcome::default();
+        match interrupt::failure() {
+            Some(reason) => outcome.add(Status::Failed, reason),
+            None if error.is::<RecordsLost>() => outcome.add(Status::Failed, format!("{error:#}")),
+            None => return error,
+        }
+        let write = || {
+            let json = serde_json::json!({ "outcome": outcome });
+            if args.output.is_some() {
+                show(args, &outcome.to_string(), &json)?;
+            }
+            let page = page::of_failure(&outcome, &command_line());
+            self.html.write(|out| Ok(out.write_all(page.as_bytes())?))?;
+            self.histograms
+                .write(|out| Ok(writeln!(out, "#Verdict: {}", outcome.status)?))?;
+            self.openmessaging
+                .write(|out| Ok(writeln!(out, "{json:#}")?))
+        };
+        match write() {
+            Ok(()) => error,
+            Err(unwritten) => error.context(format!("{unwritten:#}")),
+        }
     }
 }
 
@@ -99,25 +137,43 @@ impl<'a> OutputFile<'a> {
         };
         replace().with_context(|| format!("cannot write to {}", path.display()))
     }
-
-    /// Writes a failure page if the broker lost records. Other errors leave the file unchanged.
-    pub(crate) fn write_failure(self, error: Error) -> Error {
-        if !error.is::<RecordsLost>() {
-            return error;
-        }
-        let page = page::of_failure(&format!("{error:#}"), &command_line());
-        match self.write(|out| Ok(out.write_all(page.as_bytes())?)) {
-            Ok(()) => error,
-            Err(unwritten) => error.context(format!("{unwritten:#}")),
-        }
-    }
 }
 
-/// Writes a report, escaped because it quotes brokers and workload files.
-pub(crate) fn show(args: &Args, text: &str) -> Result<()> {
+/// The reason, if [`ReportFiles::write_failure`] wrote this JSON.
+pub(crate) fn failure_without_figures(json: &str) -> Option<String> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Failure {
+        outcome: serde_json::Value,
+    }
+    let Failure { outcome } = serde_json::from_str(json).ok()?;
+    Some(outcome["reasons"][0].as_str()?.to_owned())
+}
+
+/// Repeats a bad verdict on standard error, if it sets the exit code or no text report showed it.
+pub(crate) fn conclude(args: &Args, outcome: &Outcome) -> Status {
+    let is_shown = args.output.is_none() && args.format() == Format::Text;
+    let Outcome { status, reasons } = outcome;
+    if matches!(status, Status::Failed | Status::ThresholdMissed) || !is_shown {
+        // The watchdog's reason is printed at the exit.
+        for reason in reasons
+            .iter()
+            .filter(|it| interrupt::failure() != Some(it.as_str()))
+        {
+            eprintln!("corelog-bench: {status}: {}", printable_lines(reason));
+        }
+    }
+    *status
+}
+
+/// Writes a report in the chosen format, escaped because it quotes brokers and workload files.
+pub(crate) fn show(args: &Args, text: &str, json: &impl Serialize) -> Result<()> {
     let text = match args.format() {
         Format::Text => printable_lines(text) + "\n",
-        Format::Json => PrintableJson(text).to_string(),
+        Format::Json => {
+            let json = serde_json::to_string_pretty(json).context("cannot write JSON")? + "\n";
+            PrintableJson(json.as_str()).to_string()
+        }
     };
     match &args.output {
         Some(path) => fs::write(path, text)

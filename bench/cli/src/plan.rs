@@ -1,5 +1,6 @@
 //! The plan of a run: validated arguments and the time budget of each measurement.
 
+pub(crate) mod client_settings;
 mod group;
 pub(crate) mod openmessaging;
 mod short;
@@ -10,6 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use corelog_bench_load::client::settings::ClientSettings;
 use corelog_bench_load::servers::Servers;
 use corelog_bench_load::workload::session::SessionOptions;
 use corelog_protocol::{Acks, Compression, Durability};
@@ -52,6 +54,7 @@ pub(crate) struct Plan {
     pub(crate) linger_ms: Option<u32>,
     pub(crate) acks: Acks,
     pub(crate) compression: Compression,
+    pub(crate) client_settings: ClientSettings,
     pub(crate) rate: Option<u64>,
     pub(crate) cores: CoreLayout,
     pub(crate) data_dir: PathBuf,
@@ -221,6 +224,7 @@ impl Plan {
             linger_ms: args.linger_ms,
             acks: args.acks.unwrap_or(Acks::All),
             compression: args.compression.unwrap_or(Compression::None),
+            client_settings: args.clients.settings.clone(),
             rate: args.rate,
             cores,
             data_dir: args.data_dir.clone(),
@@ -271,6 +275,7 @@ impl Plan {
             is_embedded: self.brokers.is_none(),
             topic: self.topic.clone(),
             replication_factor: self.replication_factor,
+            partitions: self.partitions,
             record_size: self.record_size,
             largest_batch: batch_sizes.max().unwrap_or(LARGE_BATCH.0),
             producers: self.producers,
@@ -279,6 +284,7 @@ impl Plan {
             acks: self.acks,
             compression: self.compression,
             has_keys: self.has_keys,
+            settings: self.client_settings.clone(),
             cores: self.cores.clone(),
         }
     }

@@ -16,6 +16,7 @@ pub mod seconds;
 pub mod servers;
 pub mod transactions;
 mod verdict;
+pub mod watchdog;
 pub mod workload;
 
 pub use median::median;

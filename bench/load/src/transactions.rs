@@ -8,14 +8,20 @@ use corelog_client::{
     ClientConfig, Consumer, Deliveries, PartitionIndex, Producer, ProducerRecord, SeekTo,
     SettledRecords, TopicPartition,
 };
+use corelog_testbed::interrupt::unless_failed;
 use corelog_testbed::latency::Latencies;
 use futures_util::future::try_join_all;
 use tokio::runtime::Runtime;
 use tokio::task::{JoinSet, yield_now};
 
+use crate::client::settings::properties;
+use crate::client::{ClientDescription, NATIVE_NAME};
+use crate::watchdog;
+
 pub const COMMIT_EVERY: Duration = Duration::from_millis(100);
 
 pub const PARTITIONS: i32 = 3;
+const BATCH_BYTES: usize = 1 << 20;
 static VALUE: [u8; 1024] = [b'V'; 1024];
 /// Records per transaction in the latency test.
 const RECORDS: usize = 100;
@@ -75,7 +81,7 @@ impl Slice<'_> {
             Work::Commits { producers } => producers,
             Work::Latency { .. } | Work::Throughput | Work::Reading => 1,
         };
-        self.runtime.block_on(async {
+        self.runtime.block_on(unless_failed(async {
             let start = |number| Writer::start(self, number);
             let mut writers = try_join_all((0..producers).map(start)).await?;
             let figure = match work {
@@ -84,12 +90,12 @@ impl Slice<'_> {
                 Work::Throughput | Work::Reading => writers[0].throughput(time).await?,
             };
             Ok((figure, writers.iter().map(|it| it.acknowledged).sum()))
-        })
+        }))
     }
 
     /// Reads the topic, and fails unless it has `written` records. Returns the elapsed time.
     pub fn read(&self, written: u64) -> Result<Duration> {
-        self.runtime.block_on(self.consume(written))
+        self.runtime.block_on(unless_failed(self.consume(written)))
     }
 
     async fn consume(&self, written: u64) -> Result<Duration> {
@@ -121,6 +127,16 @@ impl Slice<'_> {
             "{written} records were acknowledged, and {read} came back at {level}"
         );
         Ok(began.elapsed())
+    }
+}
+
+/// Of both sides.
+pub fn client_description() -> ClientDescription {
+    ClientDescription {
+        name: NATIVE_NAME.to_owned(),
+        producer: properties(&[("batch.size", &BATCH_BYTES)]),
+        consumer: properties(&[("isolation.level", &"read_committed|read_uncommitted")]),
+        ..ClientDescription::default()
     }
 }
 
@@ -163,7 +179,7 @@ struct Writer {
 impl Writer {
     /// Returns when it has written to every partition: connecting is not measured.
     async fn start(slice: &Slice<'_>, number: usize) -> Result<Self> {
-        let mut config = slice.config.clone().set("batch.size", 1 << 20);
+        let mut config = slice.config.clone().set("batch.size", BATCH_BYTES);
         if slice.side == Side::With {
             config = config.set("transactional.id", format!("{}-{number}", slice.name));
         }
@@ -256,6 +272,7 @@ impl Writer {
 
     fn count(&mut self, settled: SettledRecords) -> Result<()> {
         settled.result.context("a record was not acknowledged")?;
+        watchdog::note_acknowledgement();
         self.acknowledged += settled.records as u64;
         Ok(())
     }

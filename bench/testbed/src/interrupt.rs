@@ -1,4 +1,5 @@
-//! Ctrl-C, SIGTERM and SIGHUP: end the run early, but never leave files behind.
+//! Ends a run early, on Ctrl-C, SIGTERM or SIGHUP, or because it must not go on. It leaves no files
+//! behind, and names the topics that it leaves.
 
 use std::path::{Path, PathBuf};
 use std::process;
@@ -6,13 +7,18 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use corelog_telemetry::printable::Printable;
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::leftovers;
 use crate::machine::is_signal_ignored;
 
 static REQUESTED: AtomicBool = AtomicBool::new(false);
+
+/// Why the run was ended, unless a signal did that.
+static FAILURE: OnceLock<String> = OnceLock::new();
+const FAILURE_POLL: Duration = Duration::from_millis(100);
 
 /// The directory that must not outlive this process.
 static SCRATCH: OnceLock<PathBuf> = OnceLock::new();
@@ -23,9 +29,53 @@ static GRACE_S: AtomicU64 = AtomicU64::new(5);
 /// The shell's conventional exit code for an interrupt.
 pub const EXIT_CODE: u8 = 130;
 
-/// Whether a signal arrived. Every measuring loop polls this.
+/// Whether the run shall end. Every measuring loop polls this.
 pub fn requested() -> bool {
     REQUESTED.load(Ordering::Relaxed)
+}
+
+/// Ends the run as a signal does, but as a failure.
+pub fn fail(reason: String) {
+    if !requested() {
+        FAILURE.get_or_init(|| reason);
+        REQUESTED.store(true, Ordering::Release);
+    }
+}
+
+/// The reason that [`fail`] was given.
+pub fn failure() -> Option<&'static str> {
+    FAILURE.get().map(String::as_str)
+}
+
+/// Cancels `work` after [`fail`].
+pub async fn unless_failed<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    tokio::select! {
+        biased;
+        reason = failed() => Err(anyhow!(reason)),
+        done = work => done,
+    }
+}
+
+async fn failed() -> &'static str {
+    loop {
+        match failure() {
+            Some(reason) => return reason,
+            None => tokio::time::sleep(FAILURE_POLL).await,
+        }
+    }
+}
+
+/// The exit code of a run that was ended early.
+pub fn exit_code() -> u8 {
+    failure().map_or(EXIT_CODE, |_| 1)
+}
+
+/// Prints the topics that are left, and the failure.
+pub fn report_at_exit() {
+    leftovers::report();
+    if let Some(reason) = failure() {
+        eprintln!("corelog-bench: {}", Printable(reason));
+    }
 }
 
 /// Gives an interrupted run this long to clean up.
@@ -59,6 +109,7 @@ pub fn watch() -> Result<()> {
             _ = interrupt.recv() => {}
             _ = terminate.recv() => {}
             Some(()) = async { hangup.as_mut()?.recv().await } => {}
+            _ = failed() => {}
         }
         REQUESTED.store(true, Ordering::Relaxed);
         tokio::select! {
@@ -71,7 +122,8 @@ pub fn watch() -> Result<()> {
         {
             eprintln!("cannot remove {}: {error}", Printable(scratch.display()));
         }
-        process::exit(EXIT_CODE.into());
+        report_at_exit();
+        process::exit(exit_code().into());
     };
     std::thread::Builder::new()
         .name("signals".into())

@@ -8,14 +8,12 @@
 //!        little-endian; the CRC covers the 20 bytes before it
 //! ```
 //!
-//! The letters come from a pool made once, so that neither side pays for
-//! random numbers: the producer patches the stamp into the next slot of its
-//! pool and sends that, the reader compares with its own copy.
+//! The letters follow from the sequence, so the reader can check them. They do not repeat within a
+//! batch, where a codec would store them only once.
+
+mod letters;
 
 use std::time::{Duration, Instant};
-
-use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 
 /// Bytes of the stamp in front of the letters.
 pub const STAMP: usize = 24;
@@ -26,11 +24,8 @@ pub const STAMP_AND_SENT: usize = STAMP + 8;
 /// Bytes of the sequence, with which a value starts. They serve as its key.
 pub const KEY: usize = 8;
 
-/// A pool is about this large: it stays in a core's cache.
-const POOL_BYTES: usize = 256 << 10;
-
-/// Every pool is made from this seed, so all hold the same letters.
-const SEED: u64 = 0x0C04_E106;
+/// The most bytes of values that are made together. They stay in a core's cache.
+const TOGETHER_BYTES: usize = 64 << 10;
 
 /// The header of a record's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,46 +69,52 @@ impl Epoch {
 /// Record values of one size.
 #[derive(Clone)]
 pub struct Payloads {
-    pool: Vec<u8>,
+    /// The values of a workload file, which are sent in turn. `None`: random letters.
+    pool: Option<Vec<u8>>,
     size: usize,
-    slots: usize,
+    /// The values that were stamped last.
+    values: Vec<u8>,
 }
 
 impl Payloads {
     /// Values of `size` bytes: random capital letters, as Kafka's own load
     /// generator sends, which compress to about two thirds.
     pub fn new(size: usize) -> Self {
-        let slots = (POOL_BYTES / size).max(1);
-        let mut random = SmallRng::seed_from_u64(SEED);
-        let pool = (0..size * slots)
-            .map(|_| random.random_range(b'A'..=b'Z'))
-            .collect();
-        Self::of_pool(pool, size)
+        assert!(size >= STAMP, "a value holds its stamp");
+        Self {
+            pool: None,
+            size,
+            values: Vec::new(),
+        }
     }
 
     /// The values of `size` bytes that follow each other in `pool`. The stamp replaces the start of
     /// each.
     pub fn of_pool(pool: Vec<u8>, size: usize) -> Self {
-        assert!(size >= STAMP, "a value holds its stamp");
-        let slots = pool.len() / size;
-        assert!(slots > 0, "the pool holds a value");
-        Self { pool, size, slots }
+        assert!(pool.len() >= size, "the pool holds a value");
+        Self {
+            pool: Some(pool),
+            ..Self::new(size)
+        }
+    }
+
+    /// Whether this many bytes of consecutive values hold one twice.
+    pub fn repeat_within(&self, bytes: usize) -> bool {
+        let pool = self.pool.as_ref();
+        pool.is_some_and(|it| it.len() + self.size <= bytes)
     }
 
     /// The value with this stamp.
     pub fn stamped(&mut self, stamp: Stamp) -> &[u8] {
-        let start = self.start_of(stamp.sequence);
-        let value = &mut self.pool[start..start + self.size];
-        stamp.write_into(value);
-        value
+        self.stamp_at(0, stamp);
+        &self.values[..self.size]
     }
 
-    /// Like [`stamped`](Self::stamped), for a pool that many producers share. The time at which the
-    /// record is `sent` follows the stamp.
+    /// Like [`stamped`](Self::stamped), for payloads that many producers share. The time at which
+    /// the record is `sent` follows the stamp.
     pub fn copy_stamped(&self, stamp: Stamp, sent: Duration, value: &mut Vec<u8>) {
-        value.clear();
-        value.extend_from_slice(&self.pool[self.start_of(stamp.sequence)..][..self.size]);
-        stamp.write_into(value);
+        value.resize(self.size, 0);
+        write_value(self.pool.as_deref(), stamp, value);
         let sent = u64::try_from(sent.as_nanos()).unwrap_or(u64::MAX);
         value[STAMP..STAMP_AND_SENT].copy_from_slice(&sent.to_le_bytes());
     }
@@ -127,17 +128,20 @@ impl Payloads {
         ))
     }
 
-    /// The values for consecutive stamps, as many as fit in the pool.
+    /// The values for the first of these stamps: at least one, and as many as fit the cache.
     pub fn stamped_together(&mut self, stamps: impl Iterator<Item = Stamp>) -> Vec<&[u8]> {
-        let sequences: Vec<_> = stamps
-            .take(self.slots)
-            .inspect(|stamp| {
-                self.stamped(*stamp);
-            })
-            .map(|stamp| stamp.sequence)
-            .collect();
-        let value = |sequence| &self.pool[self.start_of(sequence)..][..self.size];
-        sequences.into_iter().map(value).collect()
+        let mut end = 0;
+        for stamp in stamps.take(TOGETHER_BYTES.div_ceil(self.size)) {
+            self.stamp_at(end, stamp);
+            end += self.size;
+        }
+        self.values[..end].chunks_exact(self.size).collect()
+    }
+
+    fn stamp_at(&mut self, start: usize, stamp: Stamp) {
+        let end = start + self.size;
+        self.values.resize(end.max(self.values.len()), 0);
+        write_value(self.pool.as_deref(), stamp, &mut self.values[start..end]);
     }
 
     /// The stamp of a value that was read, if every byte of it is right.
@@ -146,24 +150,39 @@ impl Payloads {
     }
 
     fn check_from(&self, first_letter: usize, value: &[u8]) -> Option<Stamp> {
-        let (stamp, letters) = (value.first_chunk::<STAMP>()?, value.get(first_letter..)?);
+        let (stamp, rest) = (value.first_chunk::<STAMP>()?, value.get(first_letter..)?);
         let crc = u32::from_le_bytes(array(&stamp[20..]));
         if value.len() != self.size || crc != crc32c::crc32c(&stamp[..20]) {
             return None;
         }
         let sequence = u64::from_le_bytes(array(&stamp[..8]));
-        let start = self.start_of(sequence);
-        let sent = &self.pool[start + first_letter..start + self.size];
-        (letters == sent).then(|| Stamp {
+        let is_intact = match &self.pool {
+            Some(pool) => rest == &pooled(pool, sequence, self.size)[first_letter..],
+            None => letters::matches(position(sequence, self.size, first_letter), rest),
+        };
+        is_intact.then(|| Stamp {
             producer: u32::from_le_bytes(array(&stamp[16..20])),
             sequence,
             due: Duration::from_nanos(u64::from_le_bytes(array(&stamp[8..16]))),
         })
     }
+}
 
-    fn start_of(&self, sequence: u64) -> usize {
-        (sequence % self.slots as u64) as usize * self.size
+fn write_value(pool: Option<&[u8]>, stamp: Stamp, value: &mut [u8]) {
+    match pool {
+        Some(pool) => value.copy_from_slice(pooled(pool, stamp.sequence, value.len())),
+        None => letters::fill(position(stamp.sequence, value.len(), 0), value),
     }
+    stamp.write_into(value);
+}
+
+fn pooled(pool: &[u8], sequence: u64, size: usize) -> &[u8] {
+    &pool[(sequence % (pool.len() / size) as u64) as usize * size..][..size]
+}
+
+/// Where a byte of a value lies in the stream of letters.
+fn position(sequence: u64, size: usize, byte: usize) -> u64 {
+    sequence.wrapping_mul(size as u64).wrapping_add(byte as u64)
 }
 
 fn array<const N: usize>(bytes: &[u8]) -> [u8; N] {
@@ -175,6 +194,8 @@ fn array<const N: usize>(bytes: &[u8]) -> [u8; N] {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use std::collections::HashSet;
 
     use super::*;
 
@@ -188,13 +209,27 @@ mod tests {
 
     #[test]
     fn a_value_carries_its_stamp() {
-        for size in [STAMP, 100, 1024, POOL_BYTES + 1] {
+        for size in [STAMP, 100, 1024, TOGETHER_BYTES + 1] {
             let mut payloads = Payloads::new(size);
             let reader = payloads.clone();
             for sequence in [0, 1, 255, 256, 1_000_000] {
                 let value = payloads.stamped(stamp(sequence)).to_vec();
                 assert_eq!(value.len(), size);
                 assert_eq!(reader.check(&value), Some(stamp(sequence)));
+            }
+        }
+    }
+
+    #[test]
+    fn no_letters_repeat_within_a_batch() {
+        // A partition gets all records of a producer, or every 128th.
+        for (size, step) in [(100, 1), (1024, 1), (1024, 128), (300_000, 1)] {
+            let (mut payloads, mut seen) = (Payloads::new(size), HashSet::new());
+            for record in 0..(1 << 20) / size as u64 {
+                let letters = &payloads.stamped(stamp(record * step))[STAMP..];
+                assert!(letters.iter().all(u8::is_ascii_uppercase));
+                let (pieces, _) = letters.as_chunks::<16>();
+                assert!(pieces.iter().all(|it| seen.insert(*it)), "size {size}");
             }
         }
     }

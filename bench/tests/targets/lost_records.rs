@@ -55,7 +55,8 @@ fn run_and_lose(arguments: &[&str], lost: &AtomicU64) {
     let dir = dir();
     let page = dir.path().join("page.html");
     let html = ["--html", page.to_str().unwrap()];
-    let output = bench(&[arguments, &load, &html].concat());
+    let json = dir.path().join("run.json").display().to_string();
+    let output = bench(&[arguments, &load, &html, &["--output", &json]].concat());
     let lost = lost.load(Ordering::Acquire);
     assert!(lost > 0, "nothing was sent: {}", stderr(&output));
     assert_eq!(output.status.code(), Some(1));
@@ -65,6 +66,11 @@ fn run_and_lose(arguments: &[&str], lost: &AtomicU64) {
     for part in ["produce, written, 16 KiB, slice 1", &missing] {
         assert!(error.contains(part), "{part:?} is not in: {error}");
     }
+    let compared = stderr(&bench(&["compare", &json, &json]));
+    assert!(
+        compared.contains("has no figures") && compared.contains(&missing),
+        "{compared}"
+    );
     let page = std::fs::read_to_string(page).unwrap();
     let headline = "<h1 class=\"bad\">This run failed";
     assert!(page.contains(headline) && page.contains(&missing), "{page}");

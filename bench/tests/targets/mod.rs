@@ -1,5 +1,7 @@
 //! The load test against external targets, including one that loses records.
 
+mod client_settings;
+mod early_ends;
 mod lossy_proxy;
 mod lost_records;
 mod openmessaging;
@@ -7,6 +9,7 @@ mod openmessaging;
 mod other_brokers;
 mod protocols;
 mod side_by_side;
+mod verdicts;
 
 use std::process::{Command, Output};
 

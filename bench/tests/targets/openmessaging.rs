@@ -13,7 +13,7 @@ use super::{bench, dir, stderr};
 const RATE: f64 = 1000.0;
 const SECONDS: f64 = 3.0;
 
-const FILE: &str = "\
+pub(super) const FILE: &str = "\
 name: two topics
 topics: 2
 partitionsPerTopic: 3
@@ -30,7 +30,7 @@ warmupDurationMinutes: 0
 testDurationMinutes: 0.05
 ";
 
-fn write(dir: &Path, name: &str, text: &str) -> String {
+pub(super) fn write(dir: &Path, name: &str, text: &str) -> String {
     fs::write(dir.join(name), text).unwrap();
     dir.join(name).display().to_string()
 }
@@ -39,7 +39,7 @@ fn read(path: &str) -> Value {
     serde_json::from_slice(&fs::read(path).unwrap()).unwrap()
 }
 
-fn spawn(arguments: &[&str]) -> Child {
+pub(super) fn spawn(arguments: &[&str]) -> Child {
     let mut command = Command::new(env!("CARGO_BIN_EXE_corelog-bench"));
     command
         .args(arguments)
@@ -49,11 +49,11 @@ fn spawn(arguments: &[&str]) -> Child {
         .unwrap()
 }
 
-fn produced(broker: &BrokerProcess) -> f64 {
+pub(super) fn produced(broker: &BrokerProcess) -> f64 {
     broker.metrics().sum("corelog_produce_records_total", "")
 }
 
-fn topics_of_runs(broker: &BrokerProcess) -> Vec<String> {
+pub(super) fn topics_of_runs(broker: &BrokerProcess) -> Vec<String> {
     let config = corelog_client::ClientConfig::new().set("bootstrap.servers", broker.native());
     let topics = tokio::runtime::Runtime::new().unwrap().block_on(async {
         let admin = corelog_client::Admin::new(&config).await.unwrap();
@@ -64,7 +64,7 @@ fn topics_of_runs(broker: &BrokerProcess) -> Vec<String> {
 }
 
 /// SIGSTOP takes effect in each thread some time after it was sent.
-fn has_stopped(pid: u32) -> bool {
+pub(super) fn has_stopped(pid: u32) -> bool {
     let threads = fs::read_dir(format!("/proc/{pid}/task")).unwrap();
     let stats = threads.filter_map(|it| fs::read_to_string(it.ok()?.path().join("stat")).ok());
     stats
@@ -143,7 +143,7 @@ fn an_interrupted_run_deletes_its_topics_and_reports_what_it_has() {
     assert_eq!(output.status.code(), Some(130), "{}", stderr(&output));
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(
-        text.contains("due to acknowledged") && text.contains("Interrupted"),
+        text.contains("due to acknowledged") && text.starts_with("Verdict: INTERRUPTED"),
         "{text}"
     );
     assert_eq!(topics_of_runs(&broker), [""; 0]);

@@ -47,11 +47,11 @@ use corelog_client::{
     Admin, ClientConfig, Consumer, ConsumerRecord, NewTopic, PartitionIndex, SeekTo, TopicPartition,
 };
 use corelog_testbed::cores::{self, pin_this_thread};
-use corelog_testbed::interrupt;
 use corelog_testbed::payload::{Epoch, Payloads};
 use corelog_testbed::progress::Progress;
 use corelog_testbed::scratch::Scratch;
 use corelog_testbed::security::client_config;
+use corelog_testbed::{interrupt, leftovers};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -211,6 +211,10 @@ fn run_on_one_broker(plan: VerifyPlan) -> Result<VerifyReport> {
         plan,
     });
     let report = runtime(&run.plan)?.block_on(verify(Arc::clone(&run), broker, &progress));
+    if run.plan.brokers.is_some() && report.is_err() && interrupt::requested() {
+        // A topic that stays is named at the exit.
+        let _deleted = runtime(&run.plan)?.block_on(delete_topic(&run));
+    }
     drop(progress);
     drop(scratch);
     let mut report = report?;
@@ -238,6 +242,9 @@ async fn verify(
     progress: &Progress,
 ) -> Result<VerifyReport> {
     create_topic(&run).await?;
+    if broker.is_none() {
+        leftovers::add(&run.servers, &run.topic);
+    }
     progress.step("producing, consuming and disturbing", run.plan.duration);
     let mut producing = Vec::new();
     for number in 0..run.plan.producers {
@@ -345,7 +352,9 @@ async fn delete_topic(run: &Run) -> Result<()> {
         .await
         .context("cannot reach the brokers")?;
     let deleted = corelog_testbed::topics::delete(&admin, &run.topic).await;
-    deleted.context("cannot delete the topic")
+    deleted.context("cannot delete the topic")?;
+    leftovers::remove(&run.servers, &run.topic);
+    Ok(())
 }
 
 async fn churn(run: Arc<Run>, mut groups: [churn::Members; 2]) -> [churn::Members; 2] {

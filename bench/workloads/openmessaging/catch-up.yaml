@@ -8,7 +8,7 @@ keyDistributor: NO_KEY
 messageSize: 2000
 useRandomizedPayloads: true
 randomBytesRatio: 0.6
-randomizedPayloadPoolSize: 500
+randomizedPayloadPoolSize: 10000
 
 producersPerTopic: 2
 producerRate: 30000

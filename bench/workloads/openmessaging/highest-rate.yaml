@@ -8,7 +8,7 @@ keyDistributor: NO_KEY
 messageSize: 250
 useRandomizedPayloads: true
 randomBytesRatio: 0.6
-randomizedPayloadPoolSize: 500
+randomizedPayloadPoolSize: 10000
 
 producersPerTopic: 4
 producerRate: 0

@@ -8,7 +8,7 @@ keyDistributor: RANDOM_NANO
 messageSize: 600
 useRandomizedPayloads: true
 randomBytesRatio: 0.6
-randomizedPayloadPoolSize: 500
+randomizedPayloadPoolSize: 10000
 
 producersPerTopic: 4
 producerRate: 40000

@@ -7,7 +7,7 @@ use corelog_testbed::quantity::ByteSize;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{Args, Format};
+use super::{Args, Format, ThresholdArgs};
 
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Running a workload file of the OpenMessaging Benchmark")]
@@ -16,6 +16,16 @@ pub(crate) struct OpenMessagingArgs {
     /// --duration scale the file's rate and duration
     #[arg(long, value_name = "SIZE")]
     pub(crate) backlog: Option<ByteSize>,
+
+    /// Run the file at each of these rates, in records per second, and show latency against
+    /// throughput. With --against: a curve for each of the two
+    #[arg(long, value_name = "N,N,...", value_delimiter = ',', value_parser = clap::value_parser!(u64).range(1..=10_000_000), conflicts_with_all = ["rate", "share", "histograms", "openmessaging_output"])]
+    pub(crate) sweep: Vec<u64>,
+
+    /// How often each target runs the file (1 to 20). Default: 3 with --against; 1 for each rate of
+    /// --sweep
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=20))]
+    pub(crate) rounds: Option<u64>,
 
     /// Also write the result in the JSON format of the OpenMessaging Benchmark
     #[arg(long, value_name = "FILE")]
@@ -57,6 +67,9 @@ pub(crate) struct MergeArgs {
     /// Also write the result in the JSON format of the OpenMessaging Benchmark
     #[arg(long, value_name = "FILE")]
     pub(super) openmessaging_output: Option<PathBuf>,
+
+    #[command(flatten)]
+    pub(super) thresholds: ThresholdArgs,
 }
 
 /// One process's part of a workload's clients.
@@ -118,6 +131,8 @@ impl Args {
             let flags = [
                 ("--backlog", own.backlog.is_some()),
                 ("--openmessaging-output", own.openmessaging_output.is_some()),
+                ("--sweep", !own.sweep.is_empty()),
+                ("--rounds", own.rounds.is_some()),
                 ("--share", own.share.is_some()),
             ];
             return given(&flags).map_or(Ok(()), |flag| {
@@ -145,12 +160,13 @@ impl Args {
                 "{flag} does not apply to FILE.yaml, which describes the load: change the file"
             ));
         }
-        match self.against {
-            Some(_) => Err(
-                "--against does not apply to FILE.yaml: run it twice, then `corelog-bench compare`"
-                    .to_owned(),
-            ),
-            None => Ok(()),
+        if own.rounds.is_some() && !self.has_rounds() {
+            return Err("--rounds needs --against or --sweep".to_owned());
         }
+        Ok(())
+    }
+
+    pub(crate) fn has_rounds(&self) -> bool {
+        self.against.is_some() || !self.openmessaging.sweep.is_empty()
     }
 }

@@ -22,6 +22,11 @@ pub(crate) use file::read;
 const BATCH: ByteSize = ByteSize(128 << 10);
 const LINGER_MS: u32 = 1;
 
+/// Each interval keeps its histograms, so a long run gets longer intervals.
+const MOST_INTERVALS: u64 = 1000;
+/// The same limit for a file that sets `sampleRateMillis`.
+const MOST_SAMPLES: u64 = 20_000;
+
 pub(crate) struct OpenMessagingPlan {
     pub(crate) load: Load,
     pub(crate) payloads: Payloads,
@@ -80,7 +85,22 @@ fn scaled(mut load: Load, args: &Args) -> Result<Load> {
     let asked = args.openmessaging.backlog.map(|it| it.0 as u64);
     load.backlog_bytes = asked.unwrap_or(backlog.round() as u64);
     check_backlog(&load)?;
+    load.sample_ms = sample_ms(&load)?;
     Ok(load)
+}
+
+fn sample_ms(load: &Load) -> Result<Option<u64>> {
+    const DEFAULT_MS: u64 = 10_000;
+    let Some(asked) = load.sample_ms else {
+        let least = load.duration_ms.div_ceil(MOST_INTERVALS);
+        return Ok((least > DEFAULT_MS).then(|| least.next_multiple_of(DEFAULT_MS)));
+    };
+    let least = load.duration_ms.div_ceil(MOST_SAMPLES);
+    ensure!(
+        asked >= least,
+        "sampleRateMillis is {asked}, and must be at least {least} for a run of this length"
+    );
+    Ok(Some(asked))
 }
 
 fn check_backlog(load: &Load) -> Result<()> {

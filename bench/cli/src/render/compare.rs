@@ -7,7 +7,10 @@ use corelog_testbed::latency::Micros;
 use corelog_testbed::quantity::Rate;
 use serde::{Deserialize, Serialize};
 
-use crate::results::{Knee, Latency, Report, RowName, Throughput};
+use super::text;
+use crate::results::outcome::Outcome;
+use crate::results::rounds::{differences, durabilities_differ};
+use crate::results::{Activity, Knee, Latency, Report, RowName, Throughput};
 
 /// A report and what to call it.
 #[derive(Debug, Serialize, Deserialize)]
@@ -19,9 +22,11 @@ pub(crate) struct Run {
 /// The runs to compare. Results are matched by name, in order of appearance.
 pub(crate) struct Comparison {
     pub(super) runs: Vec<Run>,
+    /// Each run has its own durability, which then belongs to its name and not to those of the rows.
+    pub(super) spans_durabilities: bool,
 }
 
-/// One row of the table: a result of each run that has it.
+/// One row of the table: a result of each run that has it and has not failed.
 pub(super) struct Row {
     pub(super) what: RowName,
     pub(super) unit: &'static str,
@@ -34,20 +39,67 @@ impl Comparison {
     /// There is nothing to compare.
     pub(crate) fn new(runs: Vec<Run>) -> Result<Self> {
         ensure!(runs.len() > 1, "a comparison needs two reports at least");
-        let is_share =
-            |run: &&Run| (run.report.openmessaging.as_ref()).is_some_and(|it| it.share.is_some());
-        if let Some(run) = runs.iter().find(is_share) {
+        if let Some(run) = runs.iter().find(|it| it.report.is_share()) {
             bail!(
                 "{} is only one share of a run: compare what `corelog-bench merge` makes of all",
                 run.name
             );
         }
-        let comparison = Self { runs };
+        let comparison = Self::of(runs);
         ensure!(
             !comparison.rows().is_empty(),
-            "the reports hold no figures to compare"
+            "the reports hold no figures to compare\n{}",
+            comparison.outcome(Outcome::default())
         );
         Ok(comparison)
+    }
+
+    pub(super) fn of(runs: Vec<Run>) -> Self {
+        let reports = Vec::from_iter(runs.iter().map(|it| &it.report));
+        Self {
+            spans_durabilities: durabilities_differ(&reports),
+            runs,
+        }
+    }
+
+    /// Adds the outcomes of the runs to `outcome`.
+    pub(super) fn outcome(&self, mut outcome: Outcome) -> Outcome {
+        self.runs
+            .iter()
+            .for_each(|it| outcome.add_run(&it.name, &it.report));
+        outcome
+    }
+
+    pub(super) fn differences(&self) -> Vec<&'static str> {
+        differences(&Vec::from_iter(self.runs.iter().map(|it| &it.report)))
+    }
+
+    /// The name under which a report's row is compared.
+    pub(super) fn key(&self, what: &RowName) -> RowName {
+        match self.spans_durabilities {
+            true => what.without_durability(),
+            false => what.clone(),
+        }
+    }
+
+    /// `name`, with the durability of that run if the rows lack it.
+    pub(super) fn title(&self, run: usize, name: &str) -> String {
+        match self.runs[run]
+            .report
+            .durability()
+            .filter(|_| self.spans_durabilities)
+        {
+            Some(durability) => format!("{name} ({durability})"),
+            None => name.to_owned(),
+        }
+    }
+
+    /// Whether the workload fixes the throughput, so that only latency tells the runs apart.
+    pub(super) fn has_fixed_rate(&self) -> bool {
+        let rate = |run: &Run| run.report.openmessaging.as_ref()?.load.rate;
+        self.runs
+            .iter()
+            .all(|it| rate(it).is_some() && it.report.missed_rates().is_empty())
     }
 
     pub(crate) fn to_text(&self) -> String {
@@ -57,13 +109,25 @@ impl Comparison {
     }
 
     fn write_text(&self, out: &mut String) -> fmt::Result {
+        write!(out, "{}", self.outcome(Outcome::default()))?;
+        for warning in Report::warnings(self.runs.iter().map(|it| &it.report)) {
+            writeln!(out, "{warning}")?;
+        }
         for (number, run) in (1..).zip(&self.runs) {
             writeln!(out, "[{number}] {}: {}", run.name, run.report.command)?;
+            text::write_target(&run.report, out)?;
+        }
+        for difference in self.differences() {
+            writeln!(out, "{difference}")?;
         }
         let width = self.name_width().max(44);
         write!(out, "\n{:<width$}{:<8}", "", "")?;
         for number in 1..=self.runs.len() {
-            write!(out, "{:>12}", format!("[{number}]"))?;
+            write!(
+                out,
+                "{:>15}",
+                self.title(number - 1, &format!("[{number}]"))
+            )?;
         }
         for number in 2..=self.runs.len() {
             write!(out, "{:>10}", format!("[{number}]/[1]"))?;
@@ -72,7 +136,7 @@ impl Comparison {
         for row in self.rows() {
             write!(out, "{:<width$}{:<8}", row.what, row.unit)?;
             for figure in &row.figures {
-                write!(out, "{:>12}", figure.map_or("-".into(), row.show))?;
+                write!(out, "{:>15}", figure.map_or("-".into(), row.show))?;
             }
             for ratio in row.ratios() {
                 write!(out, "{:>10}", shown_ratio(ratio))?;
@@ -89,11 +153,11 @@ impl Comparison {
     }
 
     pub(super) fn throughput_names(&self) -> Vec<RowName> {
-        names(&self.runs, throughput)
+        self.names(throughput)
     }
 
     pub(super) fn latency_names(&self) -> Vec<RowName> {
-        names(&self.runs, latency)
+        self.names(latency)
     }
 
     pub(super) fn rows(&self) -> Vec<Row> {
@@ -106,12 +170,32 @@ impl Comparison {
         for what in self.latency_names() {
             rows.push(self.row(&what, "p50", micros, latency, |it| Some(it.measured.p50_us)));
             rows.push(self.row(&what, "p99", micros, latency, |it| Some(it.measured.p99_us)));
+            if matches!(
+                what.label.activity,
+                Activity::Acknowledged | Activity::Consumed
+            ) {
+                rows.push(self.row(&what, "p99.9", micros, latency, |it| {
+                    Some(it.measured.p999_us)
+                }));
+            }
         }
-        for what in names(&self.runs, knees) {
+        for what in self.names(knees) {
             let highest = |it: &Knee| it.highest_rate.map(|rate| rate as f64);
             rows.push(self.row(&what, "rec/s", rate, knees, highest));
         }
         rows
+    }
+
+    /// The names of all runs' results, each once.
+    fn names<T: Figure>(&self, figures: fn(&Report) -> Vec<&T>) -> Vec<RowName> {
+        let mut names: Vec<RowName> = Vec::new();
+        for figure in self.runs.iter().flat_map(|run| figures(&run.report)) {
+            let what = self.key(&figure.what());
+            if !names.contains(&what) {
+                names.push(what);
+            }
+        }
+        names
     }
 
     fn row<T: Figure>(
@@ -124,7 +208,8 @@ impl Comparison {
     ) -> Row {
         let figure = |run: &Run| {
             let mut all = figures(&run.report).into_iter();
-            all.find(|it| it.what() == *what).and_then(&of)
+            let row = all.find(|it| self.key(&it.what()) == *what);
+            row.filter(|_| !run.report.has_failed()).and_then(&of)
         };
         Row {
             what: what.clone(),
@@ -183,18 +268,6 @@ fn knees(report: &Report) -> Vec<&Knee> {
     report.knees.iter().collect()
 }
 
-/// The names of all runs' results, each once.
-fn names<T: Figure>(runs: &[Run], figures: fn(&Report) -> Vec<&T>) -> Vec<RowName> {
-    let mut names: Vec<RowName> = Vec::new();
-    for figure in runs.iter().flat_map(|run| figures(&run.report)) {
-        let what = figure.what();
-        if !names.contains(&what) {
-            names.push(what);
-        }
-    }
-    names
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
@@ -250,11 +323,11 @@ mod tests {
     fn the_page_says_who_is_faster_and_has_every_run() {
         let page = crate::render::page::of_several(&Comparison::new(runs()).unwrap());
         for part in [
-            "<h1>&lt;after&gt; is 2.0 × as fast as before</h1>",
+            "<h1>&lt;after&gt; has 2.0 × the throughput of before</h1>",
             "2.0 × before",
-            "<h2>before: the machine and the load</h2>",
+            "<h2>Setup of before</h2>",
             // The second run has no latencies.
-            "not measured",
+            "no result",
         ] {
             assert!(page.contains(part), "{part} is not in the page");
         }

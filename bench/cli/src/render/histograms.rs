@@ -19,6 +19,7 @@ pub(crate) fn write(report: &Report, out: impl Write) -> Result<()> {
     let mut serializer = V2DeflateSerializer::new();
     let started = Duration::from_secs(report.started_unix_s);
     let mut log = IntervalLogWriterBuilder::new()
+        .add_comment(&format!("Verdict: {}", report.outcome().status))
         .add_comment("nanoseconds")
         .add_comment(&report.command)
         .with_start_time(std::time::UNIX_EPOCH + started)

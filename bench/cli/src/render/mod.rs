@@ -6,3 +6,6 @@ pub(crate) mod openmessaging;
 pub(crate) mod page;
 pub(crate) mod side_by_side;
 pub(crate) mod text;
+
+#[cfg(test)]
+mod tests;

@@ -52,7 +52,10 @@ const LATENCIES: [Fields; 3] = [
 /// `driver` names the brokers.
 pub(crate) fn to_json(results: &Results, driver: &str) -> Value {
     let load = &results.load;
-    let each = (SAMPLE_S / load.interval().as_secs()) as usize;
+    let each = match load.sample_ms {
+        Some(_) => 1,
+        None => (SAMPLE_S / load.interval().as_secs()) as usize,
+    };
     let samples = results.traffic.intervals.chunks(each);
     let samples = Vec::from_iter(samples.map(|it| Interval::sum(it.iter())));
     let rates = |count: fn(&Interval) -> u64| {
@@ -61,6 +64,12 @@ pub(crate) fn to_json(results: &Results, driver: &str) -> Value {
             samples.map(|(index, it)| count(it) as f64 / results.seconds_of(index * each, each)),
         )
     };
+    // The first record that fails ends a run, so all errors are in the last sample.
+    let mut error_rates = rates(|_| 0);
+    if let Some(last) = error_rates.last_mut() {
+        *last =
+            results.publish_errors() as f64 / results.seconds_of((samples.len() - 1) * each, each);
+    }
     let backlog = samples
         .iter()
         .scan(results.traffic.warm_up, |so_far, sample| {
@@ -78,8 +87,8 @@ pub(crate) fn to_json(results: &Results, driver: &str) -> Value {
         "producersPerTopic": load.producers_per_topic,
         "consumersPerTopic": load.consumers_per_subscription,
         "publishRate": rates(|it| it.arrivals.acknowledged),
-        // The first record that fails ends a run.
-        "publishErrorRate": rates(|_| 0),
+        "publishErrorRate": error_rates,
+        "sampleRateMillis": load.sample_ms.unwrap_or(SAMPLE_S * 1000),
         "consumeRate": rates(|it| it.arrivals.consumed),
         "backlog": Vec::from_iter(backlog),
     });

@@ -6,12 +6,15 @@ use serde::Serialize;
 
 use super::compare::{Comparison, Row, Run};
 use super::text;
+use crate::results::outcome::{Outcome, Status, WithOutcome};
+use crate::results::rounds::Rounds;
 use crate::results::{Report, RowName};
 
 /// The results of both targets.
 pub(crate) struct SideBySide {
+    pub(crate) outcome: Outcome,
     /// The names of the target and the baseline.
-    pub(super) names: [String; 2],
+    names: Vec<String>,
     /// One run of each in every round.
     pub(super) runs: Comparison,
 }
@@ -34,33 +37,44 @@ pub(super) struct Pair {
 
 /// The JSON output.
 #[derive(Serialize)]
-pub(super) struct Json<'a> {
-    targets: &'a [String; 2],
+pub(crate) struct Json<'a> {
+    outcome: &'a Outcome,
+    targets: &'a [String],
     figures: Vec<Pair>,
     /// The whole reports, of one target and the other.
-    rounds: Vec<[&'a Report; 2]>,
+    rounds: Vec<[WithOutcome<&'a Report>; 2]>,
 }
 
 impl SideBySide {
-    pub(crate) fn new(names: [String; 2], rounds: Vec<[Report; 2]>) -> Self {
+    /// Needs one round at least.
+    pub(crate) fn new(
+        Rounds {
+            names,
+            reports,
+            ending,
+        }: Rounds,
+    ) -> Self {
         let named = |(name, report): (&String, Report)| Run {
             name: name.clone(),
             report,
         };
-        let runs = rounds.into_iter().flat_map(|it| names.iter().zip(it));
-        let runs = Comparison {
-            runs: runs.map(named).collect(),
-        };
-        Self { names, runs }
+        let runs = reports.into_iter().flat_map(|it| names.iter().zip(it));
+        let mut runs = Comparison::of(runs.map(named).collect());
+        // Programs look up the other loads' figures by names that include the durability.
+        runs.spans_durabilities &= runs.runs[0].report.openmessaging.is_some();
+        Self {
+            outcome: runs.outcome(ending),
+            names,
+            runs,
+        }
     }
 
-    /// Not one round was completed.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.runs.runs.is_empty()
+    pub(super) fn titles(&self) -> [String; 2] {
+        [0, 1].map(|side| self.runs.title(side, &self.names[side]))
     }
 
     pub(crate) fn to_text(&self) -> String {
-        let mut out = String::new();
+        let mut out = self.outcome.to_string();
         self.write_text(&mut out).expect("a String takes all text");
         out
     }
@@ -76,12 +90,10 @@ impl SideBySide {
         writeln!(out)?;
         for (letter, run) in ["A", "B"].iter().zip(&self.runs.runs) {
             writeln!(out, "{letter}  {}", run.name)?;
-            if let Some(replication) = run.report.replication {
-                writeln!(out, "   {replication}")?;
-            }
-            for note in &run.report.notes {
-                writeln!(out, "   {note}")?;
-            }
+            text::write_target(&run.report, out)?;
+        }
+        for difference in self.runs.differences() {
+            writeln!(out, "{difference}")?;
         }
         writeln!(out)?;
         let rounds = match self.runs.runs.len() / 2 {
@@ -92,13 +104,15 @@ impl SideBySide {
         let head = width + 8;
         writeln!(
             out,
-            "{rounds:<head$}{:>10}{:>10}{:>8}   lowest to highest",
-            "A", "B", "A/B"
+            "{rounds:<head$}{:>13}{:>13}{:>8}   lowest to highest",
+            self.runs.title(0, "A"),
+            self.runs.title(1, "B"),
+            "A/B"
         )?;
         for pair in self.pairs() {
             write!(out, "  {:<width$}{:<6}", pair.what, pair.unit)?;
             for median in pair.medians {
-                write!(out, "{:>10}", median.map_or("-".into(), pair.show))?;
+                write!(out, "{:>13}", median.map_or("-".into(), pair.show))?;
             }
             match (pair.ratio, pair.lowest_ratio, pair.highest_ratio) {
                 (Some(ratio), Some(lowest), Some(highest)) => {
@@ -110,25 +124,26 @@ impl SideBySide {
         writeln!(out)?;
         let records = self.runs.runs.iter().map(|run| run.report.verdict.sent);
         let records = corelog_testbed::quantity::Thousands(records.sum());
-        writeln!(
-            out,
-            "{records} records sent; every one was acknowledged and came back whole."
-        )?;
+        if self.outcome.status != Status::Failed && records.0 > 0 {
+            writeln!(
+                out,
+                "{records} records sent; every one was acknowledged and came back whole."
+            )?;
+        }
         let steals = self.runs.runs.iter().map(|run| run.report.steal);
         let steal = steals.fold(0.0, f64::max);
         writeln!(out, "Steal up to {:.1} %.", steal * 100.0)
     }
 
-    pub(crate) fn to_json(&self) -> serde_json::Result<String> {
-        serde_json::to_string_pretty(&self.json())
-    }
-
-    pub(super) fn json(&self) -> Json<'_> {
+    pub(crate) fn json(&self) -> Json<'_> {
         let rounds = self.runs.runs.chunks_exact(2);
         Json {
+            outcome: &self.outcome,
             targets: &self.names,
             figures: self.pairs(),
-            rounds: rounds.map(|it| [&it[0].report, &it[1].report]).collect(),
+            rounds: rounds
+                .map(|it| [it[0].report.json(), it[1].report.json()])
+                .collect(),
         }
     }
 
@@ -141,8 +156,9 @@ impl SideBySide {
     pub(super) fn named(&self, names: fn(&Report) -> Vec<&RowName>) -> Vec<RowName> {
         let mut all: Vec<RowName> = Vec::new();
         for name in self.runs.runs.iter().flat_map(|run| names(&run.report)) {
-            if !all.contains(name) {
-                all.push(name.clone());
+            let name = self.runs.key(name);
+            if !all.contains(&name) {
+                all.push(name);
             }
         }
         all
@@ -214,7 +230,11 @@ mod tests {
             .iter_mut()
             .for_each(|[_, second]| second.latency.clear());
         let names = ["embedded broker", "kafka://a:1"].map(str::to_owned);
-        SideBySide::new(names, rounds)
+        SideBySide::new(Rounds {
+            names: names.into(),
+            reports: rounds.into_iter().map(Vec::from).collect(),
+            ending: Outcome::default(),
+        })
     }
 
     #[test]
@@ -245,7 +265,7 @@ mod tests {
 
     #[test]
     fn json_has_the_ratios_and_every_report() {
-        let json: serde_json::Value = serde_json::from_str(&rounds().to_json().unwrap()).unwrap();
+        let json: serde_json::Value = serde_json::to_value(rounds().json()).unwrap();
         assert_eq!(json["figures"][0]["ratio"], 2.25);
         assert_eq!(json["figures"][0]["highest_ratio"], 3.0);
         assert_eq!(json["rounds"][1][1]["throughput"][0]["mb_per_s"], 300.0);
@@ -255,7 +275,7 @@ mod tests {
     fn the_page_has_the_ratio_with_its_spread() {
         let page = of_two(&rounds());
         for part in [
-            "<h1>embedded broker is 2.2 × as fast as kafka://a:1</h1>",
+            "<h1>embedded broker has 2.2 × the throughput of kafka://a:1</h1>",
             "2.2 × the other; 1.00 to 3.00 in single rounds",
             "the median of 3 rounds",
             "lowest to highest",
@@ -291,7 +311,7 @@ mod tests {
             }
         }
         let page = of_two(&rounds);
-        let ends = "one record at a time; until its producer knows that it is stored";
+        let ends = "Publish latency<small>durability sync; one record at a time";
         assert!(page.contains(ends), "{page}");
     }
 

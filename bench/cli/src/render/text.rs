@@ -4,6 +4,7 @@ mod group;
 mod openmessaging;
 pub(super) mod short;
 mod steady;
+mod sweep;
 
 pub(crate) use openmessaging::describe;
 
@@ -13,7 +14,11 @@ use corelog_testbed::cpu_time::CpuTime;
 use corelog_testbed::latency::{LatencySummary, Micros};
 use corelog_testbed::quantity::{ByteSize, Thousands};
 
-use crate::results::{Ceilings, CpuPerGb, Knee, Latency, Report, Settings, Throughput, Until};
+use crate::results::{
+    Ceilings, CpuPerGb, Knee, Latency, Report, Settings, Throughput, Until, clients,
+};
+
+const COLUMNS: usize = 100;
 
 impl Report {
     pub(crate) fn to_text(&self) -> String {
@@ -24,6 +29,7 @@ impl Report {
 }
 
 fn write_all(report: &Report, out: &mut String) -> fmt::Result {
+    write!(out, "{}", report.outcome())?;
     for warning in Report::warnings([report]) {
         writeln!(out, "{warning}")?;
     }
@@ -37,6 +43,7 @@ fn write_all(report: &Report, out: &mut String) -> fmt::Result {
     if let Some(replication) = report.replication {
         writeln!(out, "{replication}")?;
     }
+    write_clients(report, "", out)?;
     if !report.sustained.is_empty() {
         let title = "Throughput, flush included";
         write_throughput(title, "ceiling", &report.sustained, out)?;
@@ -54,8 +61,8 @@ fn write_all(report: &Report, out: &mut String) -> fmt::Result {
     write_timelines(&report.all_throughput(), out)?;
     write_acknowledgements(&report.throughput, out)?;
     for (title, until) in [
-        ("Latency, producer to consumer", Until::Consumed),
-        ("Latency, to the acknowledgement", Until::Acknowledged),
+        ("End-to-end latency", Until::Consumed),
+        ("Publish latency", Until::Acknowledged),
     ] {
         let lines: Vec<_> = report
             .latency
@@ -98,6 +105,9 @@ fn write_machine(report: &Report, out: &mut String) -> fmt::Result {
 pub(super) fn write_head(report: &Report, out: &mut String) -> fmt::Result {
     let settings = &report.settings;
     write_machine(report, out)?;
+    if let Some(results) = &report.openmessaging {
+        return out.write_str(&describe(&results.load));
+    }
     if report.workloads.is_empty() {
         return write_load(settings, &settings.layout, out);
     }
@@ -106,6 +116,43 @@ pub(super) fn write_head(report: &Report, out: &mut String) -> fmt::Result {
         write_load(&workload.settings, &workload.name, out)?;
     }
     Ok(())
+}
+
+/// Describes one of several runs, below its name.
+pub(super) fn write_target(report: &Report, out: &mut String) -> fmt::Result {
+    const INDENT: &str = "   ";
+    let durability = report.durability().map(|it| format!("; durability {it}"));
+    writeln!(
+        out,
+        "{INDENT}{}{}",
+        brokers(report),
+        durability.unwrap_or_default()
+    )?;
+    write_clients(report, INDENT, out)?;
+    report
+        .notes
+        .iter()
+        .try_for_each(|it| writeln!(out, "{INDENT}{it}"))
+}
+
+fn write_clients(report: &Report, indent: &str, out: &mut String) -> fmt::Result {
+    for line in clients::lines(&report.clients) {
+        write_wrapped(&line, indent, &format!("{indent}  "), out)?;
+    }
+    Ok(())
+}
+
+/// `first` and `others` indent the lines.
+fn write_wrapped(text: &str, first: &str, others: &str, out: &mut String) -> fmt::Result {
+    let mut line = first.to_owned();
+    for word in text.split(' ') {
+        if line.chars().count() + word.chars().count() > COLUMNS {
+            writeln!(out, "{}", line.trim_end())?;
+            others.clone_into(&mut line);
+        }
+        write!(line, "{word} ")?;
+    }
+    writeln!(out, "{}", line.trim_end())
 }
 
 fn write_load(settings: &Settings, whose: &str, out: &mut String) -> fmt::Result {
@@ -423,14 +470,14 @@ fn write_end(report: &Report, out: &mut String) -> fmt::Result {
             Thousands(broker.mesh_hops)
         )?;
     }
-    write_verdict(report, out)?;
+    write_counts(report, out)?;
     write_remarks(report, out)
 }
 
-fn write_verdict(report: &Report, out: &mut String) -> fmt::Result {
+fn write_counts(report: &Report, out: &mut String) -> fmt::Result {
     let verdict = &report.verdict;
     let sent = Thousands(verdict.sent);
-    if verdict.is_good() {
+    if !report.has_failed() {
         write!(
             out,
             "{sent} records sent; every one was acknowledged and came back whole"
@@ -439,16 +486,6 @@ fn write_verdict(report: &Report, out: &mut String) -> fmt::Result {
             0 => writeln!(out, ".")?,
             twice => writeln!(out, " ({} of them more than once).", Thousands(twice))?,
         }
-    } else {
-        writeln!(
-            out,
-            "FAILED: {sent} records sent, {} acknowledged, {} came back whole; {} out of order, \
-             {} with wrong bytes.",
-            Thousands(verdict.acknowledged),
-            Thousands(verdict.read_back),
-            Thousands(verdict.reordered),
-            Thousands(verdict.damaged)
-        )?;
     }
     Ok(())
 }

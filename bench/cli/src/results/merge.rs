@@ -36,6 +36,7 @@ pub(crate) fn merge(reports: Vec<(String, Report)>) -> Result<Report> {
             .zip(other.results.clocks)
             .map(|(a, b)| a.max(b));
         report.steal = report.steal.max(other.report.steal);
+        report.throttled = report.throttled.max(other.report.throttled);
         let before = [report.others_before, other.report.others_before];
         report.others_before = before.into_iter().flatten().reduce(f64::max);
         report

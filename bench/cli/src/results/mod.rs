@@ -1,15 +1,22 @@
 //! The results of a run as plain data, rendered as text, JSON or HTML.
 
+pub(crate) mod clients;
 mod durability_name;
 pub(crate) mod merge;
 pub(crate) mod openmessaging;
+pub(crate) mod outcome;
+pub(crate) mod rounds;
 mod row_name;
+pub(crate) mod sweep;
+pub(crate) mod thresholds;
 pub(crate) mod timeline;
 
 use std::borrow::Cow;
 use std::time::Duration;
 
+use corelog_bench_load::client::ClientDescription;
 use corelog_embedded::BrokerStats;
+use corelog_protocol::Durability;
 use corelog_testbed::cpu_time::CpuTime;
 use corelog_testbed::latency::{Distribution, Latencies, LatencySummary, Micros};
 use corelog_testbed::machine::{Machine, STEAL_WORTH_SAYING, busy_warnings};
@@ -36,6 +43,9 @@ pub(crate) struct Report {
     pub(crate) started_unix_s: u64,
     pub(crate) machine: Machine,
     pub(crate) settings: Settings,
+    /// Absent from older reports.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) clients: Vec<ClientDescription>,
     /// Absent for NATS and Redis, and from older reports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) replication: Option<Replication>,
@@ -78,6 +88,12 @@ pub(crate) struct Report {
     /// The same just before the run, if the brokers are external.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) others_before: Option<f64>,
+    /// The share of the scheduler's periods in which a CPU quota stopped this process.
+    #[serde(default)]
+    pub(crate) throttled: f64,
+    /// Empty unless thresholds were given.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) thresholds: Vec<thresholds::Check>,
     pub(crate) elapsed_s: f64,
     /// A signal ended the run before its time.
     pub(crate) interrupted: bool,
@@ -238,6 +254,10 @@ pub(crate) enum Limit {
     ClientCpu {
         busy: f64,
     },
+    /// See [`Report::throttled`].
+    CpuQuota {
+        throttled: f64,
+    },
     /// Nothing is saturated: producers wait for the acknowledgements of their requests in flight.
     Waiting,
     /// Not the disk, and the CPU time of broker and clients cannot be told apart.
@@ -301,6 +321,9 @@ pub(crate) struct Latency {
     /// The fraction of due records that were sent.
     #[serde(default = "all_of_it")]
     pub(crate) sent: f64,
+    /// How long after their due time and the linger the last records arrived, if that was measured.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) lag_s: Option<f64>,
     #[serde(flatten)]
     pub(crate) measured: LatencySummary,
     pub(crate) ceiling: Option<LatencyCeiling>,
@@ -445,14 +468,6 @@ pub(crate) struct Rebalance {
 }
 
 impl Report {
-    /// Every record came back whole, through the group as well.
-    pub(crate) fn is_good(&self) -> bool {
-        let group = self.group.as_ref();
-        self.verdict.is_good()
-            && group.is_none_or(|group| group.verdict.is_good())
-            && (self.openmessaging.as_ref()).is_none_or(|it| it.fault().is_none())
-    }
-
     /// Every line about throughput, the group's as well.
     pub(crate) fn all_throughput(&self) -> Vec<&Throughput> {
         let group = self.group.iter().map(|group| &group.throughput);
@@ -460,8 +475,37 @@ impl Report {
         lines.chain(group).collect()
     }
 
+    pub(crate) fn is_share(&self) -> bool {
+        self.openmessaging
+            .as_ref()
+            .is_some_and(|it| it.share.is_some())
+    }
+
     pub(crate) fn is_steady(&self, line: &Latency) -> bool {
         self.steady.iter().any(|it| it.what == line.what)
+    }
+
+    /// The durability of the rows, if all that have one agree.
+    pub(crate) fn durability(&self) -> Option<Durability> {
+        let throughput = self.all_throughput().into_iter().map(|it| &it.what);
+        let names = throughput.chain(self.latency.iter().map(|it| &it.what));
+        let mut all = names.filter_map(|it| it.label.durability);
+        let first = all.next()?;
+        all.all(|it| it == first).then_some(first)
+    }
+
+    /// A row's latencies in equal steps of time, and the seconds of a step. Only steady loads and
+    /// OpenMessaging workloads record them.
+    pub(crate) fn latency_over_time(&self, row: &Latency) -> Option<(Vec<LatencySummary>, f64)> {
+        let Some(results) = &self.openmessaging else {
+            let steady = self.steady.iter().find(|it| it.what == row.what)?;
+            return Some((steady.broker.seconds.clone(), 1.0));
+        };
+        let steps = results.traffic.intervals.iter().map(|it| match row.until {
+            Until::Acknowledged => it.until_acknowledged.decode().summary(),
+            Until::Consumed => it.until_consumed.decode().summary(),
+        });
+        Some((steps.collect(), self.timeline_step_s))
     }
 
     /// Whether CPU steal was high enough to make tail latencies meaningless.
@@ -500,23 +544,11 @@ impl Report {
                 remarks.push(format!("{what}: at most {pause} without progress."));
             }
         }
-        if self.interrupted {
-            remarks.push("Interrupted: the figures are of a part of the run.".to_owned());
-        }
         remarks.extend(self.openmessaging.iter().flat_map(|it| it.remarks()));
+        let met = self.thresholds.iter().filter(|it| it.is_met);
+        remarks.extend(met.map(|it| format!("Threshold met: {}.", it.what)));
         if self.tails_are_void() {
             remarks.push("Steal has made the figures in brackets unreliable.".to_owned());
-        }
-        for line in self
-            .latency
-            .iter()
-            .filter(|line| line.sent < SENT_IN_TIME && self.openmessaging.is_none())
-        {
-            remarks.push(format!(
-                "{}: only {:.0} % of the records that were due could be sent in that time.",
-                line.what,
-                line.sent * 100.0
-            ));
         }
         if self.settings.cores_shared {
             remarks.push(
@@ -551,7 +583,7 @@ impl Report {
         })
     }
 
-    pub(crate) fn to_json(&self) -> serde_json::Result<String> {
-        serde_json::to_string_pretty(self)
+    pub(crate) fn json(&self) -> outcome::WithOutcome<&Self> {
+        self.outcome().ahead_of(self)
     }
 }

@@ -9,6 +9,7 @@ use corelog_testbed::latency::Micros;
 use corelog_testbed::quantity::Thousands;
 use serde::{Deserialize, Serialize};
 
+use super::outcome::allowed_lag_s;
 use super::timeline::Timeline;
 use super::{Activity, Latency, Recording, Report, RowName, Throughput, Until, Verdict};
 use crate::plan::openmessaging::{Load, Share};
@@ -133,14 +134,50 @@ impl Results {
             .saturating_sub(self.traffic.sent)
     }
 
-    pub(super) fn remarks(&self) -> Vec<String> {
-        let unsent = Some(self.unsent()).filter(|it| *it > 0).map(|it| {
+    /// Says who fell behind a fixed rate. Records may wait in a client's buffer, so what counts is
+    /// what arrived in time.
+    pub(super) fn missed_rate(&self) -> Option<String> {
+        let load = &self.load;
+        let rate = load
+            .rate
+            .filter(|_| self.share.is_none() && self.is_complete)?;
+        let seconds = self.measured().as_secs_f64();
+        let in_flight_s = allowed_lag_s(seconds) + f64::from(self.linger_ms) / 1e3;
+        let least = (rate as f64 * (seconds - in_flight_s)).floor() / seconds;
+        let only = |reached, how| {
             format!(
-                "The rate was not held: {} records were due and never sent. Latencies from the due \
-                 time lack them, and would grow in a longer run.",
-                Thousands(it)
+                "only {} of {} records/s were {how}",
+                Thousands::of(reached),
+                Thousands(rate)
             )
-        });
+        };
+        let acknowledged = self.records_per_s(|it| it.acknowledged);
+        if acknowledged < least {
+            return Some(only(acknowledged, "acknowledged"));
+        }
+        if self.unsent() > 0 {
+            return Some(format!(
+                "{} records were due and never sent",
+                Thousands(self.unsent())
+            ));
+        }
+        let may_lag = load.backlog_bytes > 0 && load.backlog_drain_ratio < 1.0;
+        if may_lag || load.consumers() == 0 {
+            return None;
+        }
+        let consumed = self.records_per_s(|it| it.consumed) / load.subscriptions_per_topic as f64;
+        (consumed < least).then(|| only(consumed, "consumed by a subscription"))
+    }
+
+    /// The records of a failed run that were never acknowledged.
+    pub(crate) fn publish_errors(&self) -> u64 {
+        match self.failure {
+            Some(_) => self.traffic.sent.saturating_sub(self.traffic.acknowledged),
+            None => 0,
+        }
+    }
+
+    pub(super) fn remarks(&self) -> Vec<String> {
         let rising = self.was_rate_rising.then(|| {
             "The rate was still rising at the end: a longer run may find a higher one.".to_owned()
         });
@@ -150,7 +187,7 @@ impl Results {
                 Micros(it.at_most_us as f64)
             )
         });
-        [unsent, rising, clocks].into_iter().flatten().collect()
+        [rising, clocks].into_iter().flatten().collect()
     }
 
     /// The length of some intervals, of which the last may be cut short.
@@ -214,6 +251,7 @@ impl Report {
                 rate: results.load.rate,
                 measured_s,
                 sent: sent / (sent + results.unsent() as f64).max(1.0),
+                lag_s: None,
                 measured: latencies.summary(),
                 ceiling: None,
                 distribution: latencies.distribution(),

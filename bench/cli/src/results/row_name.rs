@@ -120,6 +120,13 @@ impl RowName {
         Self { what, label }
     }
 
+    pub(crate) fn without_durability(&self) -> Self {
+        match self.label.durability {
+            Some(_) => Self::new(self.label.workload.as_deref(), None, self.label.activity),
+            None => self.clone(),
+        }
+    }
+
     /// The name of a row in a report that has no labels.
     pub(crate) fn of_older_report(what: &str) -> Self {
         let unknown = || Label {

@@ -32,6 +32,16 @@ impl Timeline {
         Self(parts.flat_map(|part| part.0.iter().copied()).collect())
     }
 
+    /// At most `most` steps, each the highest of those that it replaces: a mean would hide a spike.
+    pub(crate) fn peaks(&self, most: usize) -> Self {
+        let chunks = self.0.chunks(self.0.len().div_ceil(most).max(1));
+        Self(
+            chunks
+                .map(|it| it.iter().copied().fold(0.0, f64::max))
+                .collect(),
+        )
+    }
+
     /// At most `width` blocks, each the mean of its steps, scaled to the highest.
     pub(crate) fn sparkline(&self, width: usize) -> String {
         let each = self.0.len().div_ceil(width.max(1)).max(1);
@@ -81,6 +91,7 @@ mod tests {
         let timeline = Timeline(vec![8.0, 8.0, 4.0, 4.0, 0.0, 2.0, 1.0, 1.0]);
         assert_eq!(timeline.sparkline(8), "██▄▄▁▂▁▁");
         assert_eq!(timeline.sparkline(4), "█▄▁▁");
+        assert_eq!(timeline.peaks(3).0, [8.0, 4.0, 1.0]);
         assert_eq!(timeline.range().unwrap(), (0.0, 8.0));
         assert_eq!(timeline.standstill(), STEP);
         assert_eq!(Timeline(vec![0.0, 0.0]).sparkline(9), "▁▁");

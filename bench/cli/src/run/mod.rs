@@ -3,7 +3,7 @@
 mod observation;
 mod openmessaging;
 pub(crate) mod probe;
-mod security;
+mod setup;
 pub(crate) mod side_by_side;
 mod suite;
 mod timelines;
@@ -22,7 +22,7 @@ use suite::Suite;
 
 pub(crate) use corelog_bench_load::workload::tracker::RecordsLost;
 pub(crate) use observation::command_line;
-pub(crate) use security::init_security;
+pub(crate) use setup::set_up;
 
 pub(crate) fn suite(plan: &Plan) -> Result<Report> {
     on_brokers(plan, plan.needs_retention(), |servers, scratch| {

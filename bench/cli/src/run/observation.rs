@@ -6,6 +6,7 @@ use corelog_bench_load::servers::Servers;
 use corelog_testbed::interrupt;
 use corelog_testbed::machine::{CpuTimes, Machine, others_before_load};
 use corelog_testbed::scratch::Scratch;
+use corelog_testbed::throttling::Throttling;
 
 use crate::plan::Plan;
 use crate::results::{Report, Settings, Verdict, timeline};
@@ -15,6 +16,7 @@ pub(super) struct Observation {
     started_unix_s: u64,
     began: Instant,
     cpu: CpuTimes,
+    throttling: Throttling,
 }
 
 impl Observation {
@@ -25,6 +27,7 @@ impl Observation {
             started_unix_s: since_1970.map_or(0, |it| it.as_secs()),
             began: Instant::now(),
             cpu: CpuTimes::now(),
+            throttling: Throttling::now(),
         }
     }
 
@@ -37,6 +40,7 @@ impl Observation {
             started_unix_s: self.started_unix_s,
             machine: Machine::observe(scratch.map(Scratch::path)),
             settings,
+            clients: Vec::new(),
             replication: None,
             workloads: Vec::new(),
             ceilings: None,
@@ -55,8 +59,10 @@ impl Observation {
             steal: cpu.steal_since(&self.cpu),
             others: cpu.others_since(&self.cpu),
             others_before: self.others_before,
+            throttled: self.throttling.share_since(),
+            thresholds: Vec::new(),
             elapsed_s: self.began.elapsed().as_secs_f64(),
-            interrupted: interrupt::requested(),
+            interrupted: interrupt::requested() && interrupt::failure().is_none(),
             recordings: Vec::new(),
         }
     }

@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use corelog_bench_load::workload::session::Session;
 use corelog_bench_load::workload::{clients, probe};
 use corelog_client::Durability;
 use corelog_testbed::cores;
 use corelog_testbed::interrupt;
 
+use super::setup::warn_once;
 use crate::args::Args;
 use crate::plan::Plan;
 
@@ -18,10 +19,11 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let servers = plan.brokers.clone().context("--probe needs --brokers")?;
     interrupt::watch()?;
     let session = Session::new(plan.session_options(), servers);
+    warn_once(&session.notes_on_settings());
     let durability = args.durability.unwrap_or(Durability::Written);
     let partitions = args.partitions.unwrap_or(1);
     let topic = clients::run_one(&plan.cores, || session.create_topic(durability, partitions))?;
     let probed = probe::run(&session, &topic, Duration::from_secs(args.duration_s()));
     let deleted = clients::run_one(&plan.cores, || session.delete_topic(&topic));
-    probed.and(deleted)
+    interrupt::failure().map_or(probed.and(deleted), |reason| bail!(reason))
 }

@@ -1,23 +1,35 @@
-//! `--against`: measures two targets in alternating rounds.
+//! `--against` and `--sweep`: measures one target or two in rounds.
 //!
 //! Machine noise lasts longer than a slice, so the ratio of back-to-back measurements is more
 //! reliable than either value.
 
+use std::collections::BTreeSet;
+use std::io::{IsTerminal, stderr};
+
 use anyhow::{Context, Error, Result, bail, ensure};
 use corelog_bench_load::servers::{Against, Servers, own_kafka_port};
+use corelog_bench_load::workload::clients;
+use corelog_bench_load::workload::session::Session;
 use corelog_embedded::{Embedded, Options};
 use corelog_testbed::cores::{self, CoreChoice};
 use corelog_testbed::interrupt;
 use corelog_testbed::machine::Machine;
 use corelog_testbed::scratch::Scratch;
 
+use super::openmessaging;
+use super::suite::Suite;
 use crate::args::Args;
 use crate::plan::Plan;
+use crate::plan::openmessaging::OpenMessagingPlan;
 use crate::results::Report;
-use crate::run::suite::Suite;
+use crate::results::outcome::{Outcome, Status};
+use crate::results::rounds::Rounds;
 
 /// Rounds, if time allows. A median of five is robust to noise.
 const ROUNDS: u64 = 5;
+
+/// A workload file runs whole in each round, for minutes.
+const ROUNDS_OF_FILE: u64 = 3;
 
 /// Minimum seconds per round. Shorter slices would measure client startup.
 const ROUND: u64 = 10;
@@ -25,22 +37,57 @@ const ROUND: u64 = 10;
 /// The shortest run that a plan is made for.
 const RUN: u64 = 3;
 
-/// The reports of both targets, round by round.
-pub(crate) struct Rounds {
-    pub(crate) names: [String; 2],
-    pub(crate) reports: Vec<[Report; 2]>,
-}
-
-/// One of the two targets.
-struct Side {
+struct Target {
     name: String,
     servers: Servers,
-    plan: Plan,
-    is_embedded: bool,
+    /// As for one run on this target alone.
+    args: Args,
 }
 
-/// Measures both targets. After an interrupt, reports the completed rounds.
-pub(crate) fn run(args: &Args, against: &Against) -> Result<Rounds> {
+/// Measures the targets. After an interrupt, reports the completed rounds.
+pub(crate) fn run(args: &Args) -> Result<Rounds> {
+    let (args, rates) = &schedule(args);
+    if let Some(brokers) = &args.brokers {
+        let mut targets = vec![Target::external(args, brokers)];
+        match &args.against {
+            None => {}
+            Some(Against::Servers(servers)) => targets.push(Target::external(args, servers)),
+            Some(Against::OwnKafkaPort) => bail!(
+                "--against kafka is the embedded broker's own port, and with --brokers there is none: \
+                 name an address, kafka://HOST:PORT"
+            ),
+        }
+        return run_in_turn(&targets, rates, None);
+    }
+    let plan = Plan::new(args, &cores::available())?;
+    let scratch = Scratch::create(&plan.data_dir)?;
+    interrupt::remove_at_exit(scratch.path());
+    let mut options = Options::new(scratch.join("broker"), plan.cores.broker.clone());
+    options.serves_kafka = args.against == Some(Against::OwnKafkaPort) || shares_kafka_client(args);
+    options.needs_retention = plan.needs_retention() || args.openmessaging_file().is_some();
+    let broker = Embedded::start(options)?;
+    let targets = targets_with_embedded(args, &plan, &broker);
+    let measured = targets.and_then(|it| run_in_turn(&it, rates, Some(&scratch)));
+    // Stop the broker before its directory is removed, even if the run failed.
+    let stopped = broker.stop();
+    let measured = measured?;
+    stopped?;
+    Ok(measured)
+}
+
+/// The arguments of a single run, and the `--rate` of each round.
+fn schedule(args: &Args) -> (Args, Vec<Option<u64>>) {
+    let own = &args.openmessaging;
+    let repeat = |rate, rounds| (0..rounds).map(move |_: u64| rate);
+    if !own.sweep.is_empty() {
+        let rates = BTreeSet::from_iter(&own.sweep).into_iter();
+        let rates = rates.flat_map(|rate| repeat(Some(*rate), own.rounds.unwrap_or(1)));
+        return (args.clone(), rates.collect());
+    }
+    if args.openmessaging_file().is_some() {
+        let rounds = own.rounds.unwrap_or(ROUNDS_OF_FILE);
+        return (args.clone(), repeat(args.rate, rounds).collect());
+    }
     let rounds = match args.records {
         Some(records) => ROUNDS.min(records),
         None => (args.duration_s() / ROUND).clamp(1, ROUNDS),
@@ -48,145 +95,168 @@ pub(crate) fn run(args: &Args, against: &Against) -> Result<Rounds> {
     // Workloads have durations of their own, unless one was asked for.
     let has_own_time = !args.workloads.is_empty() && args.duration.is_none();
     let shared_out = (args.duration_s() / (2 * rounds)).max(RUN);
-    let args = &Args {
+    let of_round = Args {
         records: args.records.map(|records| records.div_ceil(rounds)),
         duration: (!has_own_time).then_some(shared_out),
         ..args.clone()
     };
-    match &args.brokers {
-        Some(brokers) => {
-            let Against::Servers(against) = against else {
-                bail!(
-                    "--against kafka is the embedded broker's own port, and with --brokers there is none: \
-                     name an address, kafka://HOST:PORT"
-                );
-            };
-            let first = Side::of(args, brokers)?;
-            run_alternately([first, Side::of(args, against)?], rounds, None)
-        }
-        None => {
-            let plan = Plan::new(args, &cores::available())?;
-            let scratch = Scratch::create(&plan.data_dir)?;
-            interrupt::remove_at_exit(scratch.path());
-            let mut options = Options::new(scratch.join("broker"), plan.cores.broker.clone());
-            options.serves_kafka = *against == Against::OwnKafkaPort;
-            options.needs_retention = plan.needs_retention();
-            let broker = Embedded::start(options)?;
-            let measured = against_embedded(args, plan, against, &broker, rounds, &scratch);
-            // Stop the broker before its directory is removed, even if the run failed.
-            let stopped = broker.stop();
-            let measured = measured?;
-            stopped?;
-            Ok(measured)
-        }
-    }
+    (of_round, repeat(args.rate, rounds).collect())
 }
 
-fn against_embedded(
-    args: &Args,
-    plan: Plan,
-    against: &Against,
-    broker: &Embedded,
-    rounds: u64,
-    scratch: &Scratch,
-) -> Result<Rounds> {
-    let second = match against {
-        Against::Servers(servers) => {
-            // Both sides' clients get the same cores.
-            let clients = plan.cores.clients.clone();
-            let client_cores = (!clients.is_empty()).then_some(CoreChoice::Named(clients));
-            Side::of(
-                &Args {
-                    client_cores,
-                    ..args.clone()
-                },
-                servers,
-            )?
+/// Whether the embedded broker is measured through the other target's client.
+fn shares_kafka_client(args: &Args) -> bool {
+    args.openmessaging_file().is_some()
+        && matches!(&args.against, Some(Against::Servers(it)) if it.are_kafka())
+}
+
+fn targets_with_embedded(args: &Args, plan: &Plan, broker: &Embedded) -> Result<Vec<Target>> {
+    let embedded = |name: &str, servers| Target {
+        name: name.to_owned(),
+        servers,
+        args: args.clone(),
+    };
+    let kafka_port = || {
+        let port = broker.kafka_servers();
+        let port = port.context("the embedded broker has no port for Kafka's clients")?;
+        own_kafka_port(&port).map_err(Error::msg)
+    };
+    let servers = match shares_kafka_client(args) {
+        true => kafka_port()?,
+        false => Servers::Native(broker.servers()),
+    };
+    let mut targets = vec![embedded("embedded broker", servers)];
+    match &args.against {
+        None => {}
+        Some(Against::Servers(servers)) => {
+            // Both targets' clients get the same cores.
+            let (mut other, clients) =
+                (Target::external(args, servers), plan.cores.clients.clone());
+            other.args.client_cores = (!clients.is_empty()).then_some(CoreChoice::Named(clients));
+            targets.push(other);
         }
-        Against::OwnKafkaPort => {
+        Some(Against::OwnKafkaPort) => {
             ensure!(
                 plan.group.is_none(),
                 "--group measures groups of Corelog's own protocol, which --against kafka does not speak"
             );
-            let port = broker.kafka_servers();
-            let port = port.context("the embedded broker has no port for Kafka's clients")?;
-            Side {
-                name: "embedded broker, in Kafka's protocol".to_owned(),
-                servers: own_kafka_port(&port).map_err(Error::msg)?,
-                plan: Plan::new(args, &cores::available())?,
-                is_embedded: true,
-            }
+            targets.push(embedded(
+                "embedded broker, in Kafka's protocol",
+                kafka_port()?,
+            ));
         }
-    };
-    let first = Side {
-        name: "embedded broker".to_owned(),
-        servers: Servers::Native(broker.servers()),
-        plan,
-        is_embedded: true,
-    };
-    run_alternately([first, second], rounds, Some(scratch))
+    }
+    Ok(targets)
 }
 
-impl Side {
-    /// Brokers that run elsewhere.
-    fn of(args: &Args, servers: &Servers) -> Result<Self> {
-        let args = Args {
-            brokers: Some(servers.clone()),
-            ..args.clone()
-        };
-        Ok(Self {
+impl Target {
+    fn external(args: &Args, servers: &Servers) -> Self {
+        Self {
             name: servers.to_string(),
             servers: servers.clone(),
-            plan: Plan::new(&args, &cores::available())?,
-            is_embedded: false,
-        })
+            args: Args {
+                brokers: Some(servers.clone()),
+                ..args.clone()
+            },
+        }
     }
 
-    /// Rejects measurements that this target does not support.
-    fn check(&self) -> Result<()> {
-        let checked = Suite::new(&self.plan, self.servers.clone(), None).check();
-        checked.with_context(|| format!("nothing was measured: {}", self.name))
+    /// Fails if this target does not respond, or does not support the measurements.
+    fn check(&self, rate: Option<u64>) -> Result<()> {
+        let args = &Args {
+            rate,
+            ..self.args.clone()
+        };
+        let (cores, servers) = (cores::available(), self.servers.clone());
+        let Some(path) = args.openmessaging_file() else {
+            return Suite::new(&Plan::new(args, &cores)?, servers, None).check();
+        };
+        let plan = OpenMessagingPlan::new(args, path, &cores)?.base;
+        let session = Session::new(plan.session_options(), servers);
+        clients::run_one(&plan.cores, || session.existing_topic()).map(drop)
     }
 
-    fn measure(&self, scratch: Option<&Scratch>) -> Result<Report> {
+    fn measure(&self, rate: Option<u64>, scratch: Option<&Scratch>) -> Result<Report> {
         if let Some(scratch) = scratch {
             scratch.settle()?;
         }
-        let report = Suite::new(&self.plan, self.servers.clone(), None).run();
-        let mut report = report.with_context(|| self.name.clone())?;
-        if self.is_embedded {
-            report.machine = Machine::observe(scratch.map(Scratch::path));
+        let args = &Args {
+            rate,
+            ..self.args.clone()
+        };
+        let (cores, servers) = (cores::available(), self.servers.clone());
+        let own_scratch = scratch.filter(|_| args.brokers.is_none());
+        if let Some(path) = args.openmessaging_file() {
+            let plan = OpenMessagingPlan::new(args, path, &cores)?;
+            return openmessaging::run(&plan, servers, own_scratch);
+        }
+        let mut report = Suite::new(&Plan::new(args, &cores)?, servers, None).run()?;
+        if let Some(scratch) = own_scratch {
+            report.machine = Machine::observe(Some(scratch.path()));
         }
         Ok(report)
     }
 }
 
-fn run_alternately(sides: [Side; 2], rounds: u64, scratch: Option<&Scratch>) -> Result<Rounds> {
-    for side in &sides {
-        side.check()?;
+/// Ends after the first round in which a run fails.
+fn run_in_turn(
+    targets: &[Target],
+    rates: &[Option<u64>],
+    scratch: Option<&Scratch>,
+) -> Result<Rounds> {
+    for target in targets {
+        let checked = target.check(rates[0]);
+        checked.with_context(|| format!("nothing was measured: {}", target.name))?;
     }
-    let [first, second] = &sides;
-    let mut measured = Vec::new();
-    for round in 0..rounds {
+    let (mut reports, mut ending) = (Vec::new(), Outcome::default());
+    for (index, rate) in rates.iter().enumerate() {
+        if stderr().is_terminal() {
+            eprintln!("Round {} of {}", index + 1, rates.len());
+        }
         // Alternate the order (A B, B A, …), so that carry-over effects hit both equally.
-        let pair = match round % 2 {
-            0 => {
-                let report = first.measure(scratch)?;
-                [report, second.measure(scratch)?]
-            }
-            _ => {
-                let report = second.measure(scratch)?;
-                [first.measure(scratch)?, report]
-            }
-        };
-        if interrupt::requested() {
+        let round = run_round(targets, index % targets.len(), *rate, scratch);
+        let reports_failure = round.iter().flatten().any(Report::has_failed);
+        if interrupt::requested() && !reports_failure {
+            ending.add_early_end(&format!("{index} of {} rounds were completed", rates.len()));
             break;
         }
-        measured.push(pair);
+        match round {
+            Ok(round) => reports.push(round),
+            // The rounds of a workload file may have taken hours.
+            Err(error) if index > 0 && targets[0].args.openmessaging_file().is_some() => {
+                ending.add(Status::Failed, format!("{error:#}"));
+                break;
+            }
+            Err(error) => return Err(error),
+        }
+        if reports_failure {
+            break;
+        }
     }
-    let [first, second] = sides;
+    ensure!(!reports.is_empty(), "no round was completed");
+    let names = targets.iter().map(|it| it.name.clone()).collect();
     Ok(Rounds {
-        names: [first.name, second.name],
-        reports: measured,
+        names,
+        reports,
+        ending,
     })
+}
+
+/// Begins with the target `first`, and returns the reports in the order of `targets`.
+fn run_round(
+    targets: &[Target],
+    first: usize,
+    rate: Option<u64>,
+    scratch: Option<&Scratch>,
+) -> Result<Vec<Report>> {
+    let mut reports = Vec::new();
+    for target in targets[first..].iter().chain(&targets[..first]) {
+        ensure!(!interrupt::requested(), "interrupted");
+        reports.push(
+            target
+                .measure(rate, scratch)
+                .with_context(|| target.name.clone())?,
+        );
+    }
+    reports.rotate_right(first);
+    Ok(reports)
 }

@@ -8,9 +8,8 @@ use corelog_client::{ClientConfig, GroupConsumer};
 #[cfg(feature = "kafka")]
 use super::kafka::group_member::KafkaGroupMember;
 use super::native::BATCHES;
-
-/// The most that librdkafka allows. A member does not poll while a backlog is built.
-pub(super) const MAX_POLL_INTERVAL_MS: u32 = 86_400_000;
+#[cfg(feature = "kafka")]
+use super::settings::Properties;
 
 #[allow(
     clippy::large_enum_variant,
@@ -27,8 +26,7 @@ impl GroupMember {
         let config = config
             .set("group.id", group)
             .set("enable.auto.commit", true)
-            .set("auto.offset.reset", "earliest")
-            .set("max.poll.interval.ms", MAX_POLL_INTERVAL_MS);
+            .set("auto.offset.reset", "earliest");
         let consumer = GroupConsumer::new(&config).await;
         let mut consumer = consumer.context("cannot start a member of a group")?;
         consumer.subscribe([topic])?;
@@ -36,8 +34,13 @@ impl GroupMember {
     }
 
     #[cfg(feature = "kafka")]
-    pub(crate) fn kafka(servers: &str, group: &str, topic: &str) -> Result<Self> {
-        KafkaGroupMember::new(servers, group, topic).map(Self::Kafka)
+    pub(crate) fn kafka(
+        servers: &str,
+        settings: &Properties,
+        group: &str,
+        topic: &str,
+    ) -> Result<Self> {
+        KafkaGroupMember::new(servers, settings, group, topic).map(Self::Kafka)
     }
 
     /// Gives each record's partition, offset and value to `take`. Waits up to `timeout` for the

@@ -6,11 +6,13 @@ mod leaders;
 mod log_dirs;
 mod polled_producer;
 pub(super) mod security;
+pub(crate) mod settings;
 pub(super) mod timed_producer;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, mpsc};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, bail, ensure};
@@ -29,6 +31,7 @@ use rdkafka::client::DefaultClientContext;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{Consumer, StreamConsumer};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
+use rdkafka::metadata::Metadata;
 use rdkafka::producer::{
     BaseRecord, DeliveryResult, NoCustomPartitioner, Producer, ProducerContext,
 };
@@ -36,8 +39,8 @@ use rdkafka::{ClientContext, Message, TopicPartitionList};
 use tokio::sync::Notify;
 
 use self::polled_producer::PolledProducer;
-use super::{ExistingTopic, LEAST_MESSAGE, Pauses, Received, SenderOptions, TopicOptions};
-use crate::IN_FLIGHT;
+use super::settings::Properties;
+use super::{ExistingTopic, FreeBytes, Pauses, Received, SenderOptions, TopicOptions};
 
 /// How long a broker may take to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,8 +48,6 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const SETTINGS: Duration = Duration::from_secs(10);
 /// Records of one poll, at most.
 const POLL_RECORDS: usize = 5_000;
-/// Producer queue size in KiB.
-const QUEUE_KIB: usize = 64 << 10;
 
 /// Kafka's topic setting for the number of records between fsyncs.
 const FLUSH: &str = "flush.messages";
@@ -115,7 +116,7 @@ impl<'a> KafkaSender<'a> {
             news: Notify::new(),
         });
         let context = Acknowledgements(Arc::clone(&told));
-        let producer = producer_config(servers, options).create_with_context(context);
+        let producer = config_with(servers, &options.settings).create_with_context(context);
         let producer = producer.context("cannot start a producer")?;
         Ok(Self {
             producer: PolledProducer::new(producer, options.producers)?,
@@ -237,19 +238,13 @@ pub struct KafkaReceiver {
 }
 
 impl KafkaReceiver {
-    pub(crate) fn new(servers: &str) -> Result<Self> {
-        let mut config = config(servers);
+    pub(crate) fn new(servers: &str, settings: &Properties) -> Result<Self> {
+        let mut config = config_with(servers, settings);
         config
             // librdkafka requires a group id, but the group is never joined.
             .set("group.id", "corelog-bench")
             .set("enable.auto.commit", "false")
-            .set("auto.offset.reset", "error")
-            .set("check.crcs", "true")
-            .set("fetch.queue.backoff.ms", "1")
-            // A long poll at the log end would delay the fetches after a seek.
-            .set("fetch.wait.max.ms", "10")
-            .set("fetch.message.max.bytes", "8388608")
-            .set("queued.max.messages.kbytes", QUEUE_KIB.to_string());
+            .set("auto.offset.reset", "error");
         let consumer = config.create().context("cannot start a consumer")?;
         Ok(Self {
             consumer,
@@ -371,12 +366,16 @@ impl Levels {
 pub(crate) struct KafkaAdmin {
     client: AdminClient<DefaultClientContext>,
     servers: String,
+    timeout: Duration,
 }
 
 impl KafkaAdmin {
     pub(crate) fn new(servers: &str, timeout: Duration) -> Result<Self> {
-        let admin: AdminClient<DefaultClientContext> =
-            config(servers).create().context("cannot start a client")?;
+        let admin: AdminClient<DefaultClientContext> = config(servers)
+            .set("allow.auto.create.topics", "false")
+            .set("reconnect.backoff.max.ms", "1000")
+            .create()
+            .context("cannot start a client")?;
         let answered = admin.inner().fetch_metadata(None, timeout);
         if let Err(error) = answered {
             let reason = connection_error::find(config(servers));
@@ -388,6 +387,7 @@ impl KafkaAdmin {
         Ok(Self {
             client: admin,
             servers: servers.to_owned(),
+            timeout,
         })
     }
 
@@ -401,6 +401,8 @@ impl KafkaAdmin {
         let durability = match (value("durability"), value(FLUSH)) {
             (Some(ours), _) => ours.parse().map_err(Error::msg)?,
             (None, Some("1")) => Durability::Sync,
+            // Redpanda fsyncs first, unless it caches writes.
+            _ if matches!(value("write.caching"), Some("false" | "disabled")) => Durability::Sync,
             // The least that an acknowledgement promises there.
             (None, _) => Durability::Written,
         };
@@ -420,23 +422,42 @@ impl KafkaAdmin {
         })
     }
 
+    pub(crate) async fn ping(&self) -> Result<()> {
+        self.brokers().map(drop)
+    }
+
+    /// The brokers, without the cost of listing every topic.
+    fn brokers(&self) -> Result<Metadata> {
+        // The topic need not exist.
+        Ok(self
+            .client
+            .inner()
+            .fetch_metadata(Some("corelog-bench"), self.timeout)?)
+    }
+
     /// librdkafka has no DescribeLogDirs, so only brokers without TLS and SASL can be asked.
-    pub(crate) fn free_disk_bytes(&self) -> Option<u64> {
+    pub(crate) fn free_disk_bytes(&self) -> Result<FreeBytes> {
         let mut settings = security::settings(&self.servers);
         if settings
             .any(|(name, it)| name == "security.protocol" && !it.eq_ignore_ascii_case("plaintext"))
         {
-            return None;
+            return Ok(FreeBytes::new());
         }
-        let metadata = self
-            .client
-            .inner()
-            .fetch_metadata(None, RESPONSE_TIMEOUT)
-            .ok()?;
-        let brokers = metadata.brokers().iter();
-        brokers
-            .map(|it| log_dirs::usable_bytes(it.host(), it.port().try_into().ok()?))
-            .sum()
+        let metadata = self.brokers()?;
+        // Side by side, so that silent brokers cost one timeout.
+        Ok(thread::scope(|scope| {
+            let asked = Vec::from_iter(metadata.brokers().iter().map(|it| {
+                let (host, port) = (it.host(), u16::try_from(it.port()).ok());
+                (
+                    it.id(),
+                    scope.spawn(move || log_dirs::usable_bytes(host, port?)),
+                )
+            }));
+            asked
+                .into_iter()
+                .map(|(id, it)| (id, it.join().ok().flatten()))
+                .collect()
+        }))
     }
 
     /// Detects the supported durabilities from the broker's reported settings. Creating a topic
@@ -472,12 +493,23 @@ impl KafkaAdmin {
         }
     }
 
-    pub(crate) async fn create_topic(&self, topic: TopicOptions<'_>) -> Result<()> {
-        let largest = topic.largest.max(LEAST_MESSAGE).to_string();
-        let durability = topic.durability.to_string();
-        let retention = topic.retention_configs();
-        let levels = self.levels().await?;
-        ensure!(levels.have(topic.durability), "{}", levels.why());
+    pub(crate) async fn create_topic(&self, topic: TopicOptions<'_>) -> Result<Properties> {
+        let mut configs = topic.configs();
+        if let Some(durability) = topic.durability {
+            let levels = self.levels().await?;
+            ensure!(levels.have(durability), "{}", levels.why());
+            match (levels, durability) {
+                (Levels::All, _) => _ = configs.insert("durability".into(), durability.to_string()),
+                (Levels::WrittenAndSync, Durability::Sync) => {
+                    _ = configs.insert(FLUSH.into(), "1".into())
+                }
+                // Overrides the broker's default.
+                (Levels::WrittenAndSync, _) => {
+                    _ = configs.entry(FLUSH.into()).or_insert(NEVER.into())
+                }
+                (Levels::Written, _) => {}
+            }
+        }
         // Not every single broker understands -1 as its default replication factor (KIP-464).
         let brokers = self
             .client
@@ -487,16 +519,8 @@ impl KafkaAdmin {
             .len();
         let default = if brokers > 1 { -1 } else { 1 };
         let replicas = TopicReplication::Fixed(topic.replication_factor.map_or(default, i32::from));
-        let new = NewTopic::new(topic.name, topic.partitions, replicas)
-            .set("max.message.bytes", &largest);
-        let mut new = match (levels, topic.durability) {
-            (Levels::All, _) => new.set("durability", &durability),
-            (Levels::WrittenAndSync, Durability::Sync) => new.set(FLUSH, "1"),
-            // Override the broker's default.
-            (Levels::WrittenAndSync, _) => new.set(FLUSH, NEVER),
-            (Levels::Written, _) => new,
-        };
-        for (key, value) in &retention {
+        let mut new = NewTopic::new(topic.name, topic.partitions, replicas);
+        for (key, value) in &configs {
             new = new.set(key, value);
         }
         let options = AdminOptions::new().operation_timeout(Some(RESPONSE_TIMEOUT));
@@ -511,7 +535,8 @@ impl KafkaAdmin {
             topic.name,
             topic.partitions,
             RESPONSE_TIMEOUT,
-        )
+        )?;
+        Ok(configs)
     }
 
     pub(crate) async fn try_delete_groups(&self, groups: &[&str]) {
@@ -538,25 +563,9 @@ fn code_of(error: &Error) -> Option<ErrorCode> {
     ErrorCode::from_code(code as i16)
 }
 
-fn producer_config(servers: &str, options: &SenderOptions) -> ClientConfig {
+fn config_with(servers: &str, settings: &Properties) -> ClientConfig {
     let mut config = config(servers);
-    config
-        .set("acks", options.acks.name())
-        .set("compression.type", options.compression.name())
-        .set("batch.size", options.batch_size.to_string())
-        .set("batch.num.messages", "1000000")
-        .set("message.max.bytes", options.largest.to_string())
-        .set("linger.ms", options.linger_ms.to_string())
-        .set("queue.buffering.max.messages", "1000000")
-        .set("queue.buffering.max.kbytes", QUEUE_KIB.to_string())
-        // With idempotence, librdkafka holds each batch until the previous one is sent,
-        // regardless of the in-flight limit.
-        .set("enable.idempotence", "false")
-        .set("queue.buffering.backpressure.threshold", "10")
-        .set(
-            "max.in.flight.requests.per.connection",
-            IN_FLIGHT.to_string(),
-        );
+    config.extend(settings.clone());
     config
 }
 

@@ -11,39 +11,54 @@ pub(crate) mod nats;
 mod pauses;
 #[cfg(feature = "redis")]
 pub(crate) mod redis;
+pub mod settings;
 pub(crate) mod timed_producer;
 
-use std::path::Path;
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use corelog_client::{Offset, PartitionIndex, TopicPartition};
-use corelog_protocol::{Acks, Compression, Durability};
+use corelog_client::{ClientConfig, Offset, PartitionIndex, TopicPartition};
+use corelog_protocol::Durability;
 use corelog_testbed::latency::Latencies;
 use corelog_testbed::replication::Replication;
+use corelog_testbed::security::client_config;
 
 use crate::servers::Servers;
 pub(crate) use pauses::Pauses;
+pub use settings::ClientDescription;
+use settings::Properties;
 
-/// Gives librdkafka's clients of these `servers` the TLS and SASL settings of a properties file.
+/// How reports name Corelog's client.
+pub(crate) const NATIVE_NAME: &str = concat!("corelog-client ", env!("CARGO_PKG_VERSION"));
+
+/// The free disk space of each broker, by its id. `None` if it does not tell.
+pub(crate) type FreeBytes = BTreeMap<i32, Option<u64>>;
+
+/// Gives librdkafka's clients of these `servers` the TLS and SASL settings of `connections`.
 #[cfg_attr(
     not(feature = "kafka"),
     expect(unused_variables, reason = "only librdkafka needs them")
 )]
-pub fn init_kafka_security(servers: &[Servers], properties: &Path) -> Result<()> {
+pub fn init_kafka_security(servers: &[Servers], connections: &ClientConfig) -> Result<()> {
     #[cfg(feature = "kafka")]
-    kafka::security::init(servers, properties)?;
+    kafka::security::init(servers, connections)?;
     Ok(())
 }
 
+/// The base of every native client's configuration.
+pub(crate) fn native_config(servers: &Servers) -> ClientConfig {
+    client_config(servers.list()).set("client.id", "corelog-bench")
+}
+
 /// How a sender is to send.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct SenderOptions {
-    pub(crate) acks: Acks,
-    pub(crate) compression: Compression,
+    /// For Corelog's client or librdkafka, by that client's names.
+    pub(crate) settings: Properties,
+    #[cfg(any(feature = "nats", feature = "redis"))]
     pub(crate) batch_size: usize,
-    /// Size of the largest record including overhead, and at least `batch_size`.
-    pub(crate) largest: usize,
+    #[cfg(feature = "redis")]
     pub(crate) linger_ms: u32,
     /// Bytes of each record's value.
     pub(crate) record_size: usize,
@@ -67,8 +82,10 @@ pub(crate) struct TopicOptions<'a> {
     pub(crate) partitions: i32,
     /// `None`: the brokers' default.
     pub(crate) replication_factor: Option<i16>,
-    /// Other brokers use their closest equivalent.
-    pub(crate) durability: Durability,
+    /// Other brokers use their closest equivalent. `None`: the brokers' default.
+    pub(crate) durability: Option<Durability>,
+    /// The user's.
+    pub(crate) settings: &'a Properties,
     /// Bytes of the largest batch.
     pub(crate) largest: usize,
     /// What each partition keeps. `None` leaves that to the broker.
@@ -76,7 +93,15 @@ pub(crate) struct TopicOptions<'a> {
 }
 
 impl TopicOptions<'_> {
-    /// The topic settings for `retention_bytes`, in Corelog and Kafka.
+    /// The topic settings that Corelog and Kafka have in common.
+    fn configs(&self) -> Properties {
+        let mut configs = Properties::from_iter(self.retention_configs());
+        let largest = self.largest.max(LEAST_MESSAGE);
+        configs.insert("max.message.bytes".to_owned(), largest.to_string());
+        configs.extend(self.settings.clone());
+        configs
+    }
+
     fn retention_configs(&self) -> Vec<(String, String)> {
         /// With smaller segments, a load on many partitions would mostly measure rolling.
         const LEAST_SEGMENT: usize = 16 << 20;
@@ -270,6 +295,28 @@ pub(crate) enum Admin {
 }
 
 impl Admin {
+    /// `timeout`: how long the brokers may take to respond. Only Corelog's client uses `config`.
+    pub(crate) async fn connect(
+        servers: &Servers,
+        config: ClientConfig,
+        timeout: Duration,
+    ) -> Result<Self> {
+        Ok(match servers {
+            Servers::Native(_) => Self::Native(native::NativeAdmin::new(config, timeout).await?),
+            #[cfg(feature = "kafka")]
+            Servers::Kafka(list) => Self::Kafka(kafka::KafkaAdmin::new(list, timeout)?),
+            #[cfg(feature = "nats")]
+            Servers::Nats(list) => Self::Nats(nats::NatsAdmin::new(list, timeout).await?),
+            #[cfg(feature = "redis")]
+            Servers::Redis(list) => Self::Redis(redis::RedisAdmin::new(list, timeout).await?),
+        })
+    }
+
+    /// Fails unless a broker responds.
+    pub(crate) async fn ping(&self) -> Result<()> {
+        each!(self, client => client.ping().await)
+    }
+
     pub(crate) async fn topic(&self, name: &str) -> Result<Option<ExistingTopic>> {
         let found = each!(self, client => client.topic(name).await);
         found.context("cannot list the topics")
@@ -291,21 +338,29 @@ impl Admin {
             .with_context(|| format!("cannot count the replicas of topic {topic}"))
     }
 
-    /// The free space of all brokers' disks; `None` if they do not tell it.
-    pub(crate) async fn free_disk_bytes(&self) -> Option<u64> {
+    pub(crate) async fn free_disk_bytes(&self) -> Result<FreeBytes> {
         match self {
             Self::Native(client) => client.free_disk_bytes().await,
             #[cfg(feature = "kafka")]
             Self::Kafka(client) => client.free_disk_bytes(),
             #[cfg(feature = "nats")]
-            Self::Nats(_) => None,
+            Self::Nats(_) => Ok(FreeBytes::new()),
             #[cfg(feature = "redis")]
-            Self::Redis(_) => None,
+            Self::Redis(_) => Ok(FreeBytes::new()),
         }
     }
 
-    pub(crate) async fn create_topic(&self, topic: TopicOptions<'_>) -> Result<()> {
-        let created = each!(self, client => client.create_topic(topic).await);
+    /// Returns the topic settings that it has set.
+    pub(crate) async fn create_topic(&self, topic: TopicOptions<'_>) -> Result<Properties> {
+        let created = match self {
+            Self::Native(client) => client.create_topic(topic).await,
+            #[cfg(feature = "kafka")]
+            Self::Kafka(client) => client.create_topic(topic).await,
+            #[cfg(feature = "nats")]
+            Self::Nats(client) => client.create_topic(topic).await.and(Ok(Properties::new())),
+            #[cfg(feature = "redis")]
+            Self::Redis(client) => client.create_topic(topic).await.and(Ok(Properties::new())),
+        };
         created.with_context(|| format!("cannot create topic {}", topic.name))
     }
 

@@ -16,11 +16,8 @@ use corelog_testbed::topics;
 use futures_util::future::join;
 
 use super::ack_tracker::AckTracker;
-use super::{ExistingTopic, LEAST_MESSAGE, Pauses, Received, SenderOptions, TopicOptions};
-use crate::IN_FLIGHT;
-
-/// Bytes of batches that a producer may hold, at least: Kafka's default.
-const LEAST_BUFFER: usize = 32 << 20;
+use super::settings::Properties;
+use super::{ExistingTopic, FreeBytes, Pauses, Received, SenderOptions, TopicOptions};
 
 /// Records of one poll, at most.
 pub(crate) const MAX_POLL_RECORDS: usize = 5_000;
@@ -159,16 +156,14 @@ impl<'a> NativeSender<'a> {
 }
 
 pub(super) async fn producer(config: ClientConfig, options: &SenderOptions) -> Result<Producer> {
-    let config = config
-        .set("acks", options.acks)
-        .set("compression.type", options.compression)
-        .set("batch.size", options.batch_size)
-        .set("linger.ms", options.linger_ms)
-        .set("buffer.memory", LEAST_BUFFER.max(16 * options.largest))
-        .set("max.request.size", options.largest.max(1 << 20))
-        .set("max.in.flight.requests.per.connection", IN_FLIGHT);
-    let producer = Producer::new(&config).await;
+    let producer = Producer::new(&with(config, &options.settings)).await;
     producer.context("cannot start a producer")
+}
+
+pub(crate) fn with(config: ClientConfig, settings: &Properties) -> ClientConfig {
+    settings
+        .iter()
+        .fold(config, |config, (name, value)| config.set(name, value))
 }
 
 /// How many records were acknowledged together.
@@ -272,25 +267,39 @@ impl NativeAdmin {
         Replication::of_topic(&self.0, topic).await
     }
 
-    pub(crate) async fn free_disk_bytes(&self) -> Option<u64> {
-        let disks = self.0.describe_replica_logs(Some(&[])).await.ok()?.disks;
-        (!disks.is_empty()).then(|| disks.values().map(|it| it.free_bytes).sum())
+    pub(crate) async fn ping(&self) -> Result<()> {
+        self.0.describe_cluster().await?;
+        Ok(())
     }
 
-    pub(crate) async fn create_topic(&self, topic: TopicOptions<'_>) -> Result<()> {
-        let largest = topic.largest.max(LEAST_MESSAGE).to_string();
-        let retention = topic.retention_configs();
-        let mut topic = NewTopic {
+    pub(crate) async fn free_disk_bytes(&self) -> Result<FreeBytes> {
+        let found = self.0.describe_replica_logs(Some(&[])).await?;
+        let live = found.brokers.iter().filter(|it| !it.fenced);
+        let mut free = FreeBytes::from_iter(live.map(|it| (it.id.get(), None)));
+        free.extend(
+            found
+                .disks
+                .iter()
+                .map(|(id, it)| (id.get(), Some(it.free_bytes))),
+        );
+        Ok(free)
+    }
+
+    pub(crate) async fn create_topic(&self, topic: TopicOptions<'_>) -> Result<Properties> {
+        let mut configs = topic.configs();
+        configs.extend(
+            topic
+                .durability
+                .map(|it| ("durability".to_owned(), it.to_string())),
+        );
+        let topic = NewTopic {
             name: topic.name.to_owned(),
             partitions: Some(topic.partitions),
             replication_factor: topic.replication_factor,
-            configs: vec![
-                ("durability".to_owned(), topic.durability.to_string()),
-                ("max.message.bytes".to_owned(), largest),
-            ],
+            configs: Vec::from_iter(configs.clone()),
         };
-        topic.configs.extend(retention);
-        topics::create(&self.0, &topic).await
+        topics::create(&self.0, &topic).await?;
+        Ok(configs)
     }
 
     pub(crate) async fn delete_topic(&self, name: &str) -> Result<()> {

@@ -275,6 +275,11 @@ impl NatsAdmin {
         Ok(Self(context))
     }
 
+    pub(crate) async fn ping(&self) -> Result<()> {
+        self.0.query_account().await?;
+        Ok(())
+    }
+
     /// Existing streams are never reused, because their subjects differ.
     pub(crate) async fn topic(&self, _name: &str) -> Result<Option<ExistingTopic>> {
         Ok(None)
@@ -286,8 +291,8 @@ impl NatsAdmin {
             let created = self.0.create_stream(Config {
                 name: name(topic.name, partition),
                 storage: match topic.durability {
-                    Durability::Memory => StorageType::Memory,
-                    Durability::Written | Durability::Sync => StorageType::File,
+                    Some(Durability::Memory) => StorageType::Memory,
+                    Some(Durability::Written | Durability::Sync) | None => StorageType::File,
                 },
                 max_bytes: topic.retention_bytes.map_or(Ok(-1), i64::try_from)?,
                 description: Some(topic.partitions.to_string()),

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use crate::watchdog;
+
 pub(crate) struct Pauses {
     last_progress: Instant,
     longest: Duration,
@@ -18,6 +20,7 @@ impl Pauses {
     /// Ends the current pause, unless nothing new was `acknowledged`.
     pub(super) fn record(&mut self, acknowledged: u64, now: Instant) {
         if acknowledged > 0 {
+            watchdog::note_acknowledgement();
             self.longest = self.longest.max(now - self.last_progress);
             self.last_progress = now;
         }

@@ -351,6 +351,10 @@ impl RedisAdmin {
         Ok(Self(connect(server, timeout).await?))
     }
 
+    pub(crate) async fn ping(&self) -> Result<()> {
+        Ok(cmd("PING").exec_async(&mut self.0.clone()).await?)
+    }
+
     /// Existing streams are never reused, because their entry ids are timestamps.
     pub(crate) async fn topic(&self, _name: &str) -> Result<Option<ExistingTopic>> {
         Ok(None)

@@ -12,7 +12,7 @@ pub struct Load {
     pub partitions_per_topic: i32,
     pub key_distributor: KeyDistributor,
     pub message_bytes: usize,
-    /// CRC-32C of the payloads.
+    /// CRC-32C of the file's payloads; 0 for random letters.
     pub payload_crc: u32,
     pub producers_per_topic: usize,
     pub subscriptions_per_topic: usize,
@@ -25,6 +25,9 @@ pub struct Load {
     pub backlog_drain_ratio: f64,
     pub warm_up_ms: u64,
     pub duration_ms: u64,
+    /// The length of a report's intervals, if the file sets it or the run is long.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sample_ms: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,8 +64,13 @@ impl Load {
         Duration::from_millis(self.duration_ms)
     }
 
-    /// The length of a report's intervals: that benchmark's ten seconds, or one in a short run.
+    /// The length of a report's intervals. By default that benchmark's ten seconds, or one in a short run.
     pub fn interval(&self) -> Duration {
-        Duration::from_secs(if self.duration_ms < 100_000 { 1 } else { 10 })
+        let default_ms = if self.duration_ms < 100_000 {
+            1000
+        } else {
+            10_000
+        };
+        Duration::from_millis(self.sample_ms.unwrap_or(default_ms))
     }
 }

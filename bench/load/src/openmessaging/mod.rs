@@ -22,7 +22,7 @@ use anyhow::Result;
 use corelog_testbed::payload::Payloads;
 use futures_util::future::{join, join_all};
 
-use crate::workload::clients;
+use crate::workload::clients::{self, OnFailure};
 use crate::workload::session::Session;
 use controls::{Controls, Counters};
 use recorder::Recorder;
@@ -60,7 +60,9 @@ impl ShareRun<'_> {
     /// Runs the clients until [`Controls::stop`], and returns the traffic of each thread.
     pub fn run(&self) -> Result<Vec<Traffic>> {
         let (cores, threads) = (&self.session.options.cores, self.controls.threads.len());
-        clients::run(cores, threads, |it| self.clients_of_thread(it))
+        clients::run_with(OnFailure::Finish, cores, threads, |it| {
+            self.clients_of_thread(it)
+        })
     }
 
     /// The share's producers and then its consumers are dealt out to the threads in turn.

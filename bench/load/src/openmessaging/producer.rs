@@ -15,6 +15,7 @@ use super::recorder::Times;
 use super::timer::Timer;
 use super::{ClientThread, KeyDistributor, ShareRun};
 use crate::client::timed_producer::TimedProducer;
+use crate::watchdog;
 
 /// As many keys, and as long, as the OpenMessaging Benchmark has.
 const KEYS: usize = 10_000;
@@ -233,6 +234,7 @@ async fn take(
         );
     });
     taken.await?;
+    watchdog::note_acknowledgement();
     thread.counters.acknowledged.fetch_add(count, Relaxed);
     Ok(count)
 }

@@ -6,19 +6,42 @@ use std::thread;
 
 use anyhow::{Context, Result, anyhow};
 use corelog_testbed::cores::{CoreLayout, pin_this_thread};
+use corelog_testbed::interrupt;
 use futures_util::TryFutureExt;
 use futures_util::future::{LocalBoxFuture, try_join_all};
 
 /// Runs `make(0)`, `make(1)`, … `make(tasks - 1)` side by side, spread over
 /// the client cores, and returns what they return, in that order.
+/// They are cancelled if the run fails, since they may be waiting for dead brokers.
 pub(crate) fn run<T, F, Fut>(cores: &CoreLayout, tasks: usize, make: F) -> Result<Vec<T>>
 where
     T: Send,
     F: Fn(usize) -> Fut + Sync,
     Fut: Future<Output = Result<T>>,
 {
+    run_with(OnFailure::Cancel, cores, tasks, make)
+}
+
+/// What becomes of clients after [`interrupt::fail`].
+#[derive(Clone, Copy)]
+pub(crate) enum OnFailure {
+    Cancel,
+    Finish,
+}
+
+pub(crate) fn run_with<T, F, Fut>(
+    on_failure: OnFailure,
+    cores: &CoreLayout,
+    tasks: usize,
+    make: F,
+) -> Result<Vec<T>>
+where
+    T: Send,
+    F: Fn(usize) -> Fut + Sync,
+    Fut: Future<Output = Result<T>>,
+{
     let results: Vec<_> = (0..tasks).map(|_| Mutex::new(None)).collect();
-    run_boxed(cores, tasks, &|task| {
+    run_boxed(on_failure, cores, tasks, &|task| {
         let result = &results[task];
         Box::pin(make(task).map_ok(move |value| {
             *result.lock().unwrap_or_else(PoisonError::into_inner) = Some(value);
@@ -32,6 +55,7 @@ where
 
 /// Has no type parameters, so that the threads and the runtime's loop are compiled once.
 fn run_boxed<'a>(
+    on_failure: OnFailure,
     cores: &CoreLayout,
     tasks: usize,
     make: &(dyn Fn(usize) -> LocalBoxFuture<'a, Result<()>> + Sync),
@@ -46,7 +70,11 @@ fn run_boxed<'a>(
                     // Create all futures before anything can fail: other threads may wait for the
                     // guards they own to be dropped.
                     let mine: Vec<_> = (thread..tasks).step_by(threads).map(make).collect();
-                    runtime()?.block_on(try_join_all(mine))
+                    let all = try_join_all(mine);
+                    match on_failure {
+                        OnFailure::Cancel => runtime()?.block_on(interrupt::unless_failed(all)),
+                        OnFailure::Finish => runtime()?.block_on(all),
+                    }
                 })
             })
             .collect();
@@ -59,13 +87,13 @@ fn run_boxed<'a>(
     })
 }
 
-/// Runs one future on the first client core.
+/// Runs one future on the first client core. It is not cancelled, since it may be creating a topic.
 pub fn run_one<T, Fut>(cores: &CoreLayout, make: impl Fn() -> Fut + Sync) -> Result<T>
 where
     T: Send,
     Fut: Future<Output = Result<T>>,
 {
-    let results = run(cores, 1, |_| make())?;
+    let results = run_with(OnFailure::Finish, cores, 1, |_| make())?;
     results
         .into_iter()
         .next()

@@ -71,6 +71,8 @@ pub(crate) struct LatencyRun<'a> {
     pub(crate) sent: AtomicU64,
     /// Distinct records received.
     pub(crate) received: AtomicU64,
+    /// The highest latency of any client's last record.
+    pub(crate) lag_us: AtomicU64,
     pub(crate) latencies_end: Until,
     /// Feeds the progress bar.
     pub(crate) recent: &'a RecentLatencies,
@@ -96,6 +98,11 @@ impl LatencyRun<'_> {
             let arrived = self.epoch.at(now) - (started + self.warm_up);
             steady.record(arrived, latencies);
         }
+    }
+
+    fn report_lag(&self, lag: Duration) {
+        let lag_us = u64::try_from(lag.as_micros()).unwrap_or(u64::MAX);
+        self.lag_us.fetch_max(lag_us, Ordering::Relaxed);
     }
 
     /// Whether to keep sending: until the time is up, and on a slow machine until one record was
@@ -191,6 +198,9 @@ pub(crate) async fn send(
         }
     };
     sender.flush().await?;
+    if let Pace::Every(gap) = pace {
+        exchange.report_lag((exchange.epoch.elapsed() + gap).saturating_sub(next));
+    }
     Ok(Sent {
         records: sent,
         due,
@@ -284,6 +294,7 @@ pub(crate) async fn receive(
     let mut tracker = RecordTracker::default();
     start_at(receiver, stretches, |stretch| stretch.end).await?;
     let mut of_poll = Vec::new();
+    let mut lag = Duration::ZERO;
     let mut ready = false;
     let mut moved_at = Instant::now();
     loop {
@@ -303,6 +314,7 @@ pub(crate) async fn receive(
         polled.await?;
         if let Some(now) = now.filter(|_| !of_poll.is_empty()) {
             exchange.report_arrival(now, &of_poll);
+            lag = of_poll[of_poll.len() - 1];
             let samples = of_poll.drain(..).step_by(PROGRESS_STRIDE);
             samples.for_each(|it| exchange.recent.record(it));
         }
@@ -317,6 +329,7 @@ pub(crate) async fn receive(
         let all = exchange.received.fetch_add(received, Ordering::AcqRel) + received;
         let over = exchange.sending.load(Ordering::Acquire) == 0;
         if over && (all >= exchange.sent.load(Ordering::Acquire) || moved_at.elapsed() > TIMEOUT) {
+            exchange.report_lag(lag);
             return Ok((latencies, tracker));
         }
         if interrupt::requested() {

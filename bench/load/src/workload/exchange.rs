@@ -1,6 +1,6 @@
 //! Starts the producers and consumers of one latency measurement.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -52,13 +52,13 @@ pub enum Outcome {
 
 impl Exchange<'_> {
     /// Producers are the first tasks, so that their numbers start at zero. The backlog consumer is
-    /// the last.
+    /// the last. Also returns how far the slowest client was behind the schedule at the end.
     pub fn run(
         &self,
         session: &Session,
         line: &StartBarrier<'_>,
         progress: &Progress,
-    ) -> Result<Vec<Outcome>> {
+    ) -> Result<(Vec<Outcome>, Duration)> {
         let Self {
             topic,
             ends,
@@ -83,6 +83,7 @@ impl Exchange<'_> {
             sending: AtomicUsize::new(producers),
             sent: AtomicU64::new(0),
             received: AtomicU64::new(0),
+            lag_us: AtomicU64::new(0),
             latencies_end: until,
             recent: progress.latencies(),
             steady,
@@ -92,7 +93,7 @@ impl Exchange<'_> {
             Some(rate) => Pace::Every(Duration::from_secs_f64(producers as f64 / rate as f64)),
         };
         let tasks = producers + consumers + usize::from(!backlog.is_empty());
-        clients::run(&options.cores, tasks, |task| {
+        let outcomes = clients::run(&options.cores, tasks, |task| {
             let sending = (task < producers).then(|| (exchange.sending(), line.place()));
             async move {
                 let mut payloads = Payloads::new(options.record_size);
@@ -121,6 +122,8 @@ impl Exchange<'_> {
                 drop(sending);
                 Ok(Outcome::Sent(sent, sender.close().await?))
             }
-        })
+        })?;
+        let lag = Duration::from_micros(exchange.lag_us.load(Ordering::Relaxed));
+        Ok((outcomes, lag))
     }
 }

@@ -16,7 +16,9 @@ const BATCH_BYTES: usize = 16 << 10;
 const REST: Duration = Duration::from_millis(1);
 
 pub fn run(session: &Session, topic: &Topic, duration: Duration) -> Result<()> {
-    clients::run_one(&session.options.cores, || probe(session, topic, duration))
+    clients::run_one(&session.options.cores, || {
+        interrupt::unless_failed(probe(session, topic, duration))
+    })
 }
 
 async fn probe(session: &Session, topic: &Topic, duration: Duration) -> Result<()> {

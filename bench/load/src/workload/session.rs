@@ -1,6 +1,7 @@
 //! The cluster under test: its topics, and clients with the run's settings.
 
 mod openmessaging;
+mod settings;
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
@@ -11,20 +12,21 @@ use corelog_client::{ClientConfig, GroupConsumer, TopicPartition};
 use corelog_protocol::{Acks, Compression, Durability, PartitionIndex};
 use corelog_testbed::cores::CoreLayout;
 use corelog_testbed::replication::Replication;
-use corelog_testbed::security::client_config;
-use corelog_testbed::{interrupt, machine};
+use corelog_testbed::{interrupt, leftovers, machine};
 use futures_util::future::{LocalBoxFuture, join_all};
 
 use super::consume::OffsetRange;
 #[cfg(feature = "kafka")]
 use crate::client::kafka::{KafkaAdmin, KafkaReceiver, KafkaSender, Levels};
-use crate::client::native::{MAX_POLL_RECORDS, NativeAdmin, NativeReceiver, NativeSender};
+use crate::client::native::{self, MAX_POLL_RECORDS, NativeAdmin, NativeReceiver, NativeSender};
 #[cfg(feature = "nats")]
-use crate::client::nats::{NatsAdmin, NatsReceiver, NatsSender};
+use crate::client::nats::{NatsReceiver, NatsSender};
 #[cfg(feature = "redis")]
 use crate::client::redis::{RedisAdmin, RedisReceiver, RedisSender};
-use crate::client::{Admin, Receiver, Sender, SenderOptions, TopicOptions};
+use crate::client::settings::{ClientSettings, Properties, Role, describe};
+use crate::client::{Admin, ClientDescription, Receiver, Sender, TopicOptions, native_config};
 use crate::servers::Servers;
+use crate::watchdog;
 
 /// The auto-commit interval. Shorter than Kafka's five seconds, so that a slice has several
 /// commits.
@@ -61,6 +63,9 @@ pub struct Session {
     run: u32,
     retention_bytes: Option<usize>,
     replication: OnceLock<Option<Replication>>,
+    /// Of the topic that `--topic` names, if it exists.
+    existing_partitions: OnceLock<i32>,
+    described: Mutex<ClientDescription>,
 }
 
 /// The settings of a run's topics and clients.
@@ -72,6 +77,7 @@ pub struct SessionOptions {
     pub topic: Option<String>,
     /// `None`: the brokers' default.
     pub replication_factor: Option<i16>,
+    pub partitions: i32,
     pub record_size: usize,
     /// Bytes of the largest batch that a topic must take.
     pub largest_batch: usize,
@@ -83,6 +89,7 @@ pub struct SessionOptions {
     pub compression: Compression,
     /// Whether each record has a key of its own.
     pub has_keys: bool,
+    pub settings: ClientSettings,
     pub cores: CoreLayout,
 }
 
@@ -129,6 +136,8 @@ impl Session {
             run: rand::random(),
             retention_bytes: None,
             replication: OnceLock::new(),
+            existing_partitions: OnceLock::new(),
+            described: Mutex::default(),
         }
     }
 
@@ -192,7 +201,7 @@ impl Session {
         linger_ms: u32,
         progress: &'p AtomicU64,
     ) -> Result<Sender<'p>> {
-        let options = self.sender_options(batch_size, linger_ms);
+        let options = self.sender_options(batch_size, linger_ms)?;
         Ok(match &self.servers {
             Servers::Native(_) => {
                 let sender = NativeSender::new(self.config(), &options, progress);
@@ -213,27 +222,23 @@ impl Session {
         })
     }
 
-    fn sender_options(&self, batch_size: usize, linger_ms: u32) -> SenderOptions {
-        SenderOptions {
-            acks: self.options.acks,
-            compression: self.options.compression,
-            batch_size,
-            largest: batch_size.max(self.options.record_size) + BATCH_OVERHEAD,
-            linger_ms,
-            record_size: self.options.record_size,
-            has_keys: self.options.has_keys,
-            #[cfg(feature = "kafka")]
-            producers: self.options.producers,
-            #[cfg(feature = "redis")]
-            retention_bytes: self.retention_bytes,
-        }
+    pub async fn receiver(&self) -> Result<Receiver> {
+        let settings = self.settings(Role::Consumer, &[])?;
+        self.receiver_with(&settings).await
     }
 
-    pub async fn receiver(&self) -> Result<Receiver> {
+    /// A consumer that only asks for offsets, and that the report does not describe.
+    async fn offset_reader(&self) -> Result<Receiver> {
+        self.receiver_with(&Properties::new()).await
+    }
+
+    async fn receiver_with(&self, settings: &Properties) -> Result<Receiver> {
         Ok(match &self.servers {
-            Servers::Native(_) => Receiver::Native(NativeReceiver::new(self.config()).await?),
+            Servers::Native(_) => {
+                Receiver::Native(NativeReceiver::new(native::with(self.config(), settings)).await?)
+            }
             #[cfg(feature = "kafka")]
-            Servers::Kafka(servers) => Receiver::Kafka(KafkaReceiver::new(servers)?),
+            Servers::Kafka(servers) => Receiver::Kafka(KafkaReceiver::new(servers, settings)?),
             #[cfg(feature = "nats")]
             Servers::Nats(servers) => {
                 Receiver::Nats(NatsReceiver::new(servers, self.options.record_size).await?)
@@ -254,13 +259,17 @@ impl Session {
     /// A member of the group that reads as [`Session::receiver`] does, and
     /// commits by itself.
     pub(crate) async fn group_consumer(&self, group: &str) -> Result<GroupConsumer> {
-        let config = self
-            .config()
+        let settings = self.settings(
+            Role::GroupMember,
+            &[
+                ("group.remote.assignor", &"uniform"),
+                ("max.poll.records", &MAX_POLL_RECORDS),
+                ("auto.commit.interval.ms", &COMMIT_INTERVAL.as_millis()),
+            ],
+        )?;
+        let config = native::with(self.config(), &settings)
             .set("group.id", group)
-            .set("group.remote.assignor", "uniform")
-            .set("max.poll.records", MAX_POLL_RECORDS)
             .set("enable.auto.commit", true)
-            .set("auto.commit.interval.ms", COMMIT_INTERVAL.as_millis())
             .set("auto.offset.reset", "earliest");
         GroupConsumer::new(&config)
             .await
@@ -282,6 +291,10 @@ impl Session {
         };
         let standing = admin.topic(name).await?;
         if standing.is_some() {
+            ensure!(
+                self.options.settings.topic.is_empty(),
+                "topic {name} exists, and keeps its settings: leave out the topic settings, or name another topic"
+            );
             self.observe_replication(&admin, name).await;
         }
         if let Some((asked, found)) = self.options.replication_factor.zip(self.replication()) {
@@ -297,6 +310,7 @@ impl Session {
                 partitions: i32::try_from(standing.partitions).unwrap_or(i32::MAX),
                 existing: true,
             };
+            self.existing_partitions.get_or_init(|| existing.partitions);
             (existing, standing.durability)
         }))
     }
@@ -362,7 +376,7 @@ impl Session {
                 None => format!("corelog-bench-{:08x}-{number}", self.run),
             };
             let admin = self.admin(RESPONSE_TIMEOUT).await?;
-            self.create_named(&admin, &name, durability, partitions)
+            self.create_named(&admin, &name, Some(durability), partitions)
                 .await?;
             Ok(Topic {
                 name,
@@ -376,7 +390,7 @@ impl Session {
         &self,
         admin: &Admin,
         name: &str,
-        durability: Durability,
+        durability: Option<Durability>,
         partitions: i32,
     ) -> Result<()> {
         let largest = self.options.largest_batch.max(self.options.record_size) + BATCH_OVERHEAD;
@@ -385,19 +399,28 @@ impl Session {
             partitions,
             replication_factor: self.options.replication_factor,
             durability,
+            settings: &self.options.settings.topic,
             largest,
             retention_bytes: self.retention_bytes,
         });
         // A creation that fails may leave the topic. A name that the user chose may be taken.
         if self.options.topic.is_none() {
-            self.created().push(name.to_owned());
+            self.remember(name);
         }
-        created.await?;
+        let settings = created.await?;
+        describe(&mut self.described().topic, &settings);
         if self.options.topic.is_some() {
-            self.created().push(name.to_owned());
+            self.remember(name);
         }
         self.observe_replication(admin, name).await;
         Ok(())
+    }
+
+    fn remember(&self, topic: &str) {
+        self.created().push(topic.to_owned());
+        if !self.options.is_embedded {
+            leftovers::add(self.servers.list(), topic);
+        }
     }
 
     fn created(&self) -> MutexGuard<'_, Vec<String>> {
@@ -420,9 +443,11 @@ impl Session {
             let delete = |name| async move {
                 match admin.delete_topic(name).await {
                     // Its creation may have failed.
-                    Err(_) if admin.topic(name).await?.is_none() => Ok(()),
-                    deleted => deleted,
+                    Err(_) if admin.topic(name).await?.is_none() => {}
+                    deleted => deleted?,
                 }
+                leftovers::remove(self.servers.list(), name);
+                anyhow::Ok(())
             };
             let mut outcome = anyhow::Ok(());
             for names in names.chunks(TOPICS_AT_ONCE) {
@@ -432,19 +457,28 @@ impl Session {
             outcome
         };
         let deleted = delete_all.await;
-        if let (Err(error), Some(first)) = (&deleted, names.first()) {
-            tracing::warn!("topics of this run, such as {first}, may be left: {error:#}");
+        if let Err(error) = &deleted {
+            tracing::warn!("cannot delete the run's topics: {error:#}");
         }
         deleted.is_ok()
     }
 
-    /// Of all brokers together; `None` if they do not tell.
+    /// What the brokers can store together until the fullest has only its reserve left, if all get
+    /// equal parts. `None` if they do not tell.
     pub fn free_disk_bytes(&self) -> LocalBoxFuture<'_, Result<Option<u64>>> {
-        Box::pin(async move { Ok(self.admin(RESPONSE_TIMEOUT).await?.free_disk_bytes().await) })
+        Box::pin(async move {
+            let admin = self.admin(RESPONSE_TIMEOUT).await?;
+            let free = admin.free_disk_bytes().await.unwrap_or_default();
+            let room = free
+                .values()
+                .flatten()
+                .map(|it| it.saturating_sub(watchdog::reserve(*it)));
+            Ok(room.min().map(|it| it.saturating_mul(free.len() as u64)))
+        })
     }
 
-    /// What an acknowledgement promises on these brokers unless a topic says otherwise.
-    pub async fn default_durability(&self) -> Result<Durability> {
+    /// The default of this kind of broker, whose rows the short report shows first.
+    pub async fn unconfigured_durability(&self) -> Result<Durability> {
         #[cfg(feature = "kafka")]
         if let Servers::Kafka(servers) = &self.servers {
             let levels = KafkaAdmin::new(servers, RESPONSE_TIMEOUT)?.levels().await?;
@@ -464,6 +498,7 @@ impl Session {
             let admin = self.admin(RESPONSE_TIMEOUT).await?;
             admin.delete_topic(&topic.name).await?;
             self.created().retain(|it| *it != topic.name);
+            leftovers::remove(self.servers.list(), &topic.name);
             Ok(())
         })
     }
@@ -472,7 +507,7 @@ impl Session {
     pub fn ends<'a>(&'a self, topic: &'a Topic) -> LocalBoxFuture<'a, Result<Vec<OffsetRange>>> {
         Box::pin(async move {
             let partitions = Topic::partitions_of(&topic.name, topic.partitions);
-            ends_of(&self.receiver().await?, partitions).await
+            ends_of(&self.offset_reader().await?, partitions).await
         })
     }
 
@@ -484,7 +519,7 @@ impl Session {
         sent: u64,
     ) -> LocalBoxFuture<'a, Result<Vec<OffsetRange>>> {
         Box::pin(async move {
-            let receiver = self.receiver().await?;
+            let receiver = self.offset_reader().await?;
             let partitions: Vec<TopicPartition> = before
                 .iter()
                 .map(|stretch| stretch.partition.clone())
@@ -507,20 +542,14 @@ impl Session {
     }
 
     async fn admin(&self, timeout: Duration) -> Result<Admin> {
-        Ok(match &self.servers {
-            Servers::Native(_) => Admin::Native(NativeAdmin::new(self.config(), timeout).await?),
-            #[cfg(feature = "kafka")]
-            Servers::Kafka(servers) => Admin::Kafka(KafkaAdmin::new(servers, timeout)?),
-            #[cfg(feature = "nats")]
-            Servers::Nats(servers) => Admin::Nats(NatsAdmin::new(servers, timeout).await?),
-            #[cfg(feature = "redis")]
-            Servers::Redis(server) => Admin::Redis(RedisAdmin::new(server, timeout).await?),
-        })
+        // The brokers may be dead.
+        let timeout = interrupt::failure().map_or(timeout, |_| FIRST_CONTACT);
+        Admin::connect(&self.servers, self.config(), timeout).await
     }
 
     /// The native client's configuration.
     fn config(&self) -> ClientConfig {
-        client_config(self.servers.list()).set("client.id", "corelog-bench")
+        native_config(&self.servers)
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use corelog_client::TopicPartition;
+use corelog_testbed::interrupt::unless_failed;
 use corelog_testbed::payload::{Epoch, Payloads, Stamp};
 
 use super::clients;
@@ -36,19 +37,21 @@ pub enum Readers {
 pub fn fill(session: &Session, partitions: &[OffsetRange]) -> Result<u64> {
     let record_size = session.options.record_size;
     let records = (BYTES_EACH / record_size).max(1) as u64;
-    clients::run_one(&session.options.cores, || async move {
-        let unseen = AtomicU64::new(0);
-        let mut sender = session.sender(BATCH, LINGER_MS, &unseen).await?;
-        let mut payloads = Payloads::new(record_size);
-        let mut sequence = 0;
-        for partition in partitions {
-            let next = sequence + records;
-            send_to(&mut sender, partition, &mut payloads, sequence..next).await?;
-            sequence = next;
-        }
-        sender.flush().await?;
-        sender.close().await?;
-        Ok(sequence)
+    clients::run_one(&session.options.cores, || {
+        unless_failed(async move {
+            let unseen = AtomicU64::new(0);
+            let mut sender = session.sender(BATCH, LINGER_MS, &unseen).await?;
+            let mut payloads = Payloads::new(record_size);
+            let mut sequence = 0;
+            for partition in partitions {
+                let next = sequence + records;
+                send_to(&mut sender, partition, &mut payloads, sequence..next).await?;
+                sequence = next;
+            }
+            sender.flush().await?;
+            sender.close().await?;
+            Ok(sequence)
+        })
     })
 }
 

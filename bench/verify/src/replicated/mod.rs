@@ -17,11 +17,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use corelog_client::{Admin, ClientConfig, NewTopic, PartitionIndex, TopicPartition};
-use corelog_testbed::interrupt;
 use corelog_testbed::payload::Epoch;
 use corelog_testbed::progress::Progress;
 use corelog_testbed::scratch::Scratch;
 use corelog_testbed::security::client_config;
+use corelog_testbed::{interrupt, leftovers};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
@@ -145,6 +145,9 @@ async fn verify(
         committed_offset_responses: AtomicU64::new(0),
     });
     create_topic(&run, cluster.is_some()).await?;
+    if cluster.is_none() {
+        leftovers::add(&run.servers, &run.topic);
+    }
     let (duration, is_enough) = (plan.duration, Arc::new(AtomicBool::new(false)));
     tokio::spawn({
         let is_enough = Arc::clone(&is_enough);

@@ -50,6 +50,7 @@ struct File {
     backlog_drain_ratio: Option<f64>,
     test_duration_minutes: f64,
     warmup_duration_minutes: Option<f64>,
+    sample_rate_millis: Option<u64>,
 }
 
 pub(crate) fn read(path: &Path) -> Result<(Load, Payloads)> {
@@ -94,7 +95,7 @@ fn parse(text: &str, path: &Path) -> Result<(Load, Payloads)> {
         )?,
         key_distributor: file.key_distributor,
         message_bytes,
-        payload_crc: crc32c::crc32c(&pool),
+        payload_crc: pool.as_deref().map_or(0, crc32c::crc32c),
         producers_per_topic: within("producersPerTopic", file.producers_per_topic, 1..=10_000)?,
         subscriptions_per_topic: subscriptions,
         consumers_per_subscription: within(
@@ -120,9 +121,17 @@ fn parse(text: &str, path: &Path) -> Result<(Load, Payloads)> {
             0.0,
         )?,
         duration_ms: millis("testDurationMinutes", file.test_duration_minutes, 0.01)?,
+        sample_ms: file
+            .sample_rate_millis
+            .map(|it| within("sampleRateMillis", it, 100..=86_400_000))
+            .transpose()?,
     };
     check_backlog(&load)?;
-    Ok((load, Payloads::of_pool(pool, message_bytes)))
+    let payloads = match pool {
+        Some(pool) => Payloads::of_pool(pool, message_bytes),
+        None => Payloads::new(message_bytes),
+    };
+    Ok((load, payloads))
 }
 
 /// That benchmark's parser also takes `10_000` and `"500"` as numbers.
@@ -143,14 +152,12 @@ fn with_loose_numbers(text: &str) -> Option<File> {
 }
 
 impl File {
-    /// The payloads, one after the other. Every share makes the same ones.
-    fn payload_pool(&self, workload: &Path) -> Result<Vec<u8>> {
+    /// The payloads, one after the other, if the file names any. Every share makes the same ones.
+    fn payload_pool(&self, workload: &Path) -> Result<Option<Vec<u8>>> {
         let size = self.message_size;
         if !self.use_randomized_payloads {
             let name = self.payload_file.as_ref();
-            let name =
-                name.context("there is no payload: set payloadFile or useRandomizedPayloads")?;
-            return read_payload(name, workload, size);
+            return name.map(|it| read_payload(it, workload, size)).transpose();
         }
         let ratio = within("randomBytesRatio", self.random_bytes_ratio, 0.0..=1.0)?;
         let count = self.randomized_payload_pool_size;
@@ -159,7 +166,7 @@ impl File {
         for payload in pool.chunks_exact_mut(size) {
             random.fill_bytes(&mut payload[..(size as f64 * ratio) as usize]);
         }
-        Ok(pool)
+        Ok(Some(pool))
     }
 }
 

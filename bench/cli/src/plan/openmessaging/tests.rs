@@ -68,6 +68,19 @@ fn rate_and_duration_scale_the_warm_up_and_the_backlog() {
 }
 
 #[test]
+fn the_file_chooses_the_interval_and_a_long_run_has_a_bounded_number() {
+    let interval_ms = |end: &str| {
+        let file = FILE.replace("Minutes: 5", &format!("Minutes: {end}"));
+        plan("a.yaml", file.as_bytes(), &[]).map(|it| it.interval().as_millis())
+    };
+    assert_eq!(interval_ms("5").unwrap(), 10_000);
+    assert_eq!(interval_ms("1440").unwrap(), 90_000);
+    assert_eq!(interval_ms("5\nsampleRateMillis: 250").unwrap(), 250);
+    let error = interval_ms("1440\nsampleRateMillis: 250").unwrap_err();
+    assert!(error.to_string().contains("at least 4320"), "{error}");
+}
+
+#[test]
 fn a_bad_file_is_refused_with_the_cause() {
     for (old, new, cause) in [
         ("topics:", "topic:", "unknown field `topic`"),
@@ -82,7 +95,11 @@ fn a_bad_file_is_refused_with_the_cause() {
             "messageSize: 99",
             "has 100 bytes, but messageSize is 99",
         ),
-        ("payloadFile", "#", "there is no payload"),
+        (
+            "name: Bücher",
+            "sampleRateMillis: 0",
+            "sampleRateMillis is 0",
+        ),
         ("50000", "0", "a backlog needs a fixed rate"),
         ("Minutes: 5", "Minutes: .nan", "testDurationMinutes is NaN"),
         (

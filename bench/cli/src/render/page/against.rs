@@ -5,12 +5,11 @@ use corelog_testbed::latency::Latencies;
 use super::contest::{BarComparison, Entry, headline};
 use super::curves::{Curve, curves};
 use super::data::Data;
-use super::escape::Escaped;
-use super::run::{HOW_TO_READ, until};
+use super::run::HOW_TO_READ;
 use super::runs::{self, top, under};
 use super::time_line::{TimelineSeries, charts_to_scale};
 use super::words::{self, counted, times};
-use super::{facts, folded, section, whole};
+use super::{facts, latency_over_time, section, whole};
 use crate::render::side_by_side::{Pair, SideBySide};
 use crate::results::timeline::Timeline;
 
@@ -18,9 +17,20 @@ pub(crate) fn page(measured: &SideBySide) -> String {
     let contests: Vec<_> = measured
         .pairs()
         .iter()
-        .map(|it| contest(it, &measured.names))
+        .map(|it| contest(it, measured))
         .collect();
-    let (heading, lead) = headline(&contests);
+    let (heading, top) = top(
+        &measured.outcome,
+        headline(&contests),
+        &measured.runs.differences(),
+    );
+    let titles = measured.titles();
+    let sides = [0, 1].map(|side| {
+        (
+            titles[side].as_str(),
+            Vec::from_iter(measured.reports(side)),
+        )
+    });
     let reports = || measured.runs.runs.iter().map(|it| (&it.report, &it.name));
     let rounds = measured.reports(0).count() as u64;
     let parts = [
@@ -30,11 +40,11 @@ pub(crate) fn page(measured: &SideBySide) -> String {
             .next()
             .map(facts::kind)
             .unwrap_or_default(),
-        top(&heading, &lead, reports()),
+        top,
         section(
-            "Figure by figure",
+            "Results",
             &format!(
-                "The same records on the same machine, in turn. Each bar is the median of {}; the best one is in bold.",
+                "The same workload on both, in turn. Each bar is the median of {}; the best one is in bold.",
                 counted(rounds, "round")
             ),
             &contests
@@ -43,18 +53,25 @@ pub(crate) fn page(measured: &SideBySide) -> String {
                 .collect::<String>(),
         ),
         latencies(measured),
+        latency_over_time::section(&sides),
         time_lines(measured),
         facts::remarks(reports().map(|(report, name)| (report, name.as_str()))),
-        about(measured),
+        sides
+            .iter()
+            .map(|(name, rounds)| facts::setup(rounds[0], name))
+            .collect(),
+        facts::as_text(&measured.to_text()),
     ];
     whole(
-        &format!("Load test: {heading}"),
+        &measured.outcome,
+        &heading,
         &parts,
         &Data::of(&measured.json()),
     )
 }
 
-fn contest(pair: &Pair, names: &[String; 2]) -> BarComparison {
+fn contest(pair: &Pair, measured: &SideBySide) -> BarComparison {
+    let names = measured.titles();
     let spread = match (pair.ratio, pair.lowest_ratio, pair.highest_ratio) {
         (Some(ratio), Some(lowest), Some(highest)) => {
             format!(
@@ -71,7 +88,7 @@ fn contest(pair: &Pair, names: &[String; 2]) -> BarComparison {
         shown: figure.map_or_else(String::new, pair.show),
         beside,
     });
-    let mut contest = BarComparison::new(&pair.what, pair.unit, entries.collect());
+    let mut contest = BarComparison::new(&measured.runs, &pair.what, pair.unit, entries.collect());
     let ratios = pair.lowest_ratio.zip(pair.highest_ratio);
     contest.is_open = ratios.is_some_and(|(lowest, highest)| lowest < 1.0 && highest > 1.0);
     contest
@@ -86,34 +103,23 @@ fn latencies(measured: &SideBySide) -> String {
         let merged = [0, 1].map(|side| {
             let mut all = Latencies::new();
             let recordings = measured.reports(side).flat_map(|it| &it.recordings);
-            let mine = recordings.filter(|it| it.what == what);
+            let mine = recordings.filter(|it| measured.runs.key(&it.what) == what);
             mine.for_each(|it| all.merge(&it.latencies));
             (all.summary(), all.distribution())
         });
-        let sides = measured.names.iter().zip(&merged);
+        let sides = measured.titles().into_iter().zip(&merged);
         let all = sides.map(|(name, (measured, distribution))| Curve {
-            title: name.clone(),
+            title: name,
             detail: String::new(),
             measured: *measured,
             distribution,
             machine: None,
         });
         let all: Vec<_> = all.filter(|it| it.measured.count > 0).collect();
-        // A recording without a latency row holds the ack latencies of a throughput test.
-        let ends = reports()
-            .flat_map(|it| &it.latency)
-            .find(|it| it.what == what);
-        let (mut words, ends) = match ends {
-            Some(latency) => (words::latency(&what), until(latency.until)),
-            None => (
-                words::throughput(&what, true),
-                "it is acknowledged, at full speed",
-            ),
-        };
-        words.detail += &format!("; until {ends}");
+        let words = measured.runs.latency_caption(&what);
         content += &under(&words, &curves(&all, are_tails_void));
     }
-    section("How long a record takes", HOW_TO_READ, &content)
+    section("Latency", HOW_TO_READ, &content)
 }
 
 /// The timelines of all rounds, concatenated.
@@ -129,27 +135,17 @@ fn time_lines(measured: &SideBySide) -> String {
             let mine = figures.filter(|it| it.what == what);
             Timeline::join(mine.map(|it| &it.timeline_mb_per_s))
         });
-        let courses = measured.names.iter().zip(&joined);
+        let courses = measured.titles().into_iter().zip(&joined);
         let courses = courses.map(|(name, timeline)| TimelineSeries {
-            title: name.clone(),
+            title: name,
             detail: String::new(),
             timeline,
+            step_s: first.timeline_step_s,
             flushed_s: &unknown,
             beside: None,
         });
-        let charts = charts_to_scale(&courses.collect::<Vec<_>>(), first.timeline_step_s);
-        content += &under(&words::throughput(&what, true), &charts);
+        let charts = charts_to_scale(&courses.collect::<Vec<_>>());
+        content += &under(&words::throughput(&what), &charts);
     }
     runs::time_lines(&content)
-}
-
-/// The machine and the load are the same for both.
-fn about(measured: &SideBySide) -> String {
-    let facts = measured.reports(0).next().map(facts::facts);
-    let text = format!("<pre>{}</pre>\n", Escaped(&measured.to_text()));
-    format!(
-        "\n<h2>The machine and the load</h2>\n{}{}",
-        facts.unwrap_or_default(),
-        folded("All figures as text", &text)
-    )
 }

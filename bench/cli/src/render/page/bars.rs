@@ -13,8 +13,7 @@ pub(super) fn about(figures: &[&Throughput]) -> String {
         .filter_map(|it| it.ceiling.as_ref())
         .collect();
     if ceilings.is_empty() {
-        return "The brokers were measured from outside. What their machine could do without them is not known, so the \
-                bars only compare the figures with each other."
+        return "The machine's own limits were not measured, so the bars only compare the rows with each other."
             .to_owned();
     }
     let mut about = match ceilings.iter().all(|it| beside(&it.name).is_machine) {
@@ -58,8 +57,7 @@ fn row(report: &Report, figure: &Throughput, highest: f64) -> String {
         Escaped(&words.detail),
         Rate(figure.mb_per_s),
         Escaped(&message),
-        compared
-            .unwrap_or_else(|| format!("{} records a second", Thousands::of(figure.records_per_s)))
+        compared.unwrap_or_else(|| format!("{} records/s", Thousands::of(figure.records_per_s)))
     )
 }
 

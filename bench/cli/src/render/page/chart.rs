@@ -15,6 +15,7 @@ pub(super) struct Chart {
     /// Alternative text for screen readers.
     pub(super) about: String,
     pub(super) lines: Vec<Line>,
+    pub(super) dots: Vec<Dot>,
     pub(super) up: Vec<Tick>,
     pub(super) across: Vec<Tick>,
 }
@@ -26,6 +27,13 @@ pub(super) struct Line {
     pub(super) is_machine: bool,
     /// From the left and from the bottom; the chart's far corner is at (1, 1).
     pub(super) points: Vec<(f64, f64)>,
+}
+
+/// Marks a measured point of a [`Line`].
+pub(super) struct Dot {
+    pub(super) colour: &'static str,
+    pub(super) place: (f64, f64),
+    pub(super) is_hollow: bool,
 }
 
 pub(super) struct Tick {
@@ -73,6 +81,7 @@ impl fmt::Display for Chart {
         }
         out.write_str("</g>")?;
         self.lines.iter().try_for_each(|line| line.write(out))?;
+        self.dots.iter().try_for_each(|dot| dot.write(out))?;
         out.write_str("</svg><div class=\"x\">")?;
         self.across
             .iter()
@@ -99,6 +108,22 @@ impl Line {
     }
 }
 
+impl Dot {
+    /// The round ends of an empty path keep their shape when the chart is stretched.
+    fn write(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let path = format!(
+            "M{:.0} {:.0}h0.01",
+            self.place.0 * 1e3,
+            (1.0 - self.place.1) * 1e3
+        );
+        write!(out, "<path class=\"dot {}\" d=\"{path}\"/>", self.colour)?;
+        if self.is_hollow {
+            write!(out, "<path class=\"hole\" d=\"{path}\"/>")?;
+        }
+        Ok(())
+    }
+}
+
 impl Tick {
     /// Labels at the ends stay within the chart.
     fn write_across(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -116,17 +141,11 @@ impl Tick {
     }
 }
 
-/// Round numbers from 0 to `highest`, a handful of them.
-pub(super) fn round_steps(highest: f64, most: usize) -> Vec<f64> {
-    if highest.is_nan() || highest <= 0.0 {
-        return vec![0.0];
-    }
-    let least = highest / most as f64;
-    let power = 10f64.powf(least.log10().floor());
-    let steps = [1.0, 2.0, 5.0, 10.0].map(|step| step * power);
-    let step = steps.into_iter().find(|&step| step >= least);
-    let step = step.unwrap_or(10.0 * power);
-    (0..=(highest / step) as usize)
-        .map(|number| number as f64 * step)
-        .collect()
+/// Names the lines that have the colours from 0 on.
+pub(super) fn legend<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    let entry = |(number, name)| {
+        let (colour, name) = (colour(number), Escaped(name));
+        format!("<span class=\"legend\"><span class=\"key {colour}\"></span>{name}</span>")
+    };
+    names.enumerate().map(entry).collect()
 }

@@ -6,6 +6,7 @@ use corelog_protocol::Durability;
 use super::bars::bar;
 use super::escape::Escaped;
 use super::words::{self, Caption, times};
+use crate::render::compare::Comparison;
 use crate::results::{Activity, RowName};
 
 /// Ratios below this are treated as noise.
@@ -15,8 +16,8 @@ pub(super) struct BarComparison {
     title: String,
     detail: String,
     entries: Vec<Entry>,
-    /// True for latencies, where lower is better.
-    is_less_better: bool,
+    /// Of a latency, where lower is better.
+    percentile: Option<&'static str>,
     /// Whether the headline prefers this result.
     is_main: bool,
     /// Single rounds disagree about who is faster.
@@ -35,22 +36,19 @@ pub(super) struct Entry {
 
 impl BarComparison {
     /// `what` and `unit` are those of a comparison's row.
-    pub(super) fn new(what: &RowName, unit: &str, mut entries: Vec<Entry>) -> Self {
-        let quantile = match unit {
-            "p50" => Some("half of the records took longer than this"),
-            "p99" => Some("1 record in 100 took longer than this"),
-            _ => None,
+    pub(super) fn new(
+        comparison: &Comparison,
+        what: &RowName,
+        unit: &'static str,
+        mut entries: Vec<Entry>,
+    ) -> Self {
+        let percentile = Some(unit).filter(|it| it.starts_with('p'));
+        let Caption { mut title, detail } = match percentile {
+            Some(_) => comparison.latency_caption(what),
+            None => words::throughput(what),
         };
-        let Caption {
-            title, mut detail, ..
-        } = match unit {
-            "MB/s" => words::throughput(what, true),
-            "rec/s" => words::latency(what),
-            _ => words::latency(what).of_workload(Some("Time for one record"), ""),
-        };
-        if let Some(quantile) = quantile {
-            let comma = if detail.is_empty() { "" } else { "; " };
-            detail = format!("{quantile}{comma}{detail}");
+        if percentile.is_some() {
+            title += &format!(", {unit}");
         } else {
             let unit = if unit == "rec/s" { "records/s" } else { unit };
             entries
@@ -61,10 +59,11 @@ impl BarComparison {
             title,
             detail,
             entries,
-            is_less_better: quantile.is_some(),
+            percentile,
             is_main: match what.label.activity {
-                // The workload fixes the throughput.
-                Activity::Acknowledged | Activity::Consumed => unit == "p99",
+                Activity::Acknowledged | Activity::Consumed => {
+                    unit == "p99" && comparison.has_fixed_rate()
+                }
                 _ => what.label.durability == Some(Durability::Sync),
             },
             is_open: false,
@@ -78,7 +77,7 @@ impl BarComparison {
         }
         let figures = || self.entries.iter().filter_map(|it| it.figure);
         let highest = figures().fold(0.0, f64::max);
-        let best = match self.is_less_better {
+        let best = match self.percentile.is_some() {
             true => figures().reduce(f64::min),
             false => figures().reduce(f64::max),
         };
@@ -86,7 +85,7 @@ impl BarComparison {
             let name = Escaped(&entry.name);
             let Some(figure) = entry.figure else {
                 return format!(
-                    "<tr><th scope=\"row\">{name}</th><td class=\"bar beside\">not measured</td><td class=\"n\"></td>\
+                    "<tr><th scope=\"row\">{name}</th><td class=\"bar beside\">no result</td><td class=\"n\"></td>\
                      <td class=\"beside\"></td></tr>\n"
                 );
             };
@@ -114,7 +113,7 @@ impl BarComparison {
         let entries = self.entries.iter();
         let mut ranked: Vec<_> = entries.filter_map(|it| Some((it, it.figure?))).collect();
         ranked.dyn_sort_by(|(_, a), (_, b)| b.total_cmp(a));
-        if self.is_less_better {
+        if self.percentile.is_some() {
             ranked.reverse();
         }
         ranked
@@ -133,14 +132,20 @@ pub(super) fn headline(contests: &[BarComparison]) -> (String, String) {
     };
     let ranked = contest.ranked();
     let ((best, figure), (second, next)) = (ranked[0], ranked[1]);
-    let ratio = match contest.is_less_better {
+    let ratio = match contest.percentile.is_some() {
         true => next / figure,
         false => figure / next,
     };
     let (winner, other) = (&best.name, &second.name);
-    let headline = match ratio < ABOUT_THE_SAME || contest.is_open {
-        true => format!("No clear difference between {winner} and {other}"),
-        false => format!("{winner} is {} as fast as {other}", times(ratio)),
+    let headline = match contest.percentile {
+        _ if ratio < ABOUT_THE_SAME || contest.is_open => {
+            format!("No clear difference between {winner} and {other}")
+        }
+        Some(percentile) => format!(
+            "{winner} has a {} lower {percentile} latency than {other}",
+            times(ratio)
+        ),
+        None => format!("{winner} has {} the throughput of {other}", times(ratio)),
     };
     let figures = ranked
         .iter()

@@ -2,15 +2,13 @@
 
 use corelog_testbed::latency::{Distribution, LatencySummary};
 
+use super::axis::LatencyAxis;
 use super::chart::{Chart, Line, Tick, colour};
 use super::escape::Escaped;
 use super::words::{Time, counted};
 
 /// The curves end at one record in this many (p99.999).
 const FARTHEST: f64 = 1e5;
-
-/// The axis margin around the lowest and highest latency, as a factor.
-const AXIS_MARGIN: f64 = 1.2;
 
 pub(super) struct Curve<'a> {
     pub(super) title: String,
@@ -68,18 +66,11 @@ fn chart(curves: &[Curve<'_>]) -> Option<Chart> {
     }
     let all = || lines.iter().flat_map(|line| &line.points);
     let (farthest, _) = all().copied().reduce(|a, b| (a.0.max(b.0), a.1.max(b.1)))?;
-    let least = all().map(|it| it.1).fold(f64::INFINITY, f64::min) / AXIS_MARGIN;
-    let most = all().map(|it| it.1).fold(0.0, f64::max) * AXIS_MARGIN;
+    let up = LatencyAxis::around(all().map(|it| it.1))?;
     let across = |one_in: f64| one_in.log10() / farthest.log10();
-    let up = |us: f64| (us / least).log10() / (most / least).log10();
     for (one_in, us) in lines.iter_mut().flat_map(|line| &mut line.points) {
-        (*one_in, *us) = (across(*one_in), up(*us));
+        (*one_in, *us) = (across(*one_in), up.place(*us));
     }
-    let up_ticks = decades(least, most).into_iter().map(|us| Tick {
-        place: up(us),
-        label: round_time(us),
-        is_minor: false,
-    });
     let across_ticks = SHARES
         .iter()
         .filter(|(one_in, ..)| *one_in <= farthest)
@@ -89,9 +80,9 @@ fn chart(curves: &[Curve<'_>]) -> Option<Chart> {
             is_minor,
         });
     Some(Chart {
-        about: "How long records take, by the share that takes longer; the table has the figures"
-            .into(),
-        up: up_ticks.collect(),
+        about: "Latency by percentile; the table has the figures".into(),
+        dots: Vec::new(),
+        up: up.ticks(),
         across: across_ticks.collect(),
         lines,
     })
@@ -99,13 +90,13 @@ fn chart(curves: &[Curve<'_>]) -> Option<Chart> {
 
 /// X-axis ticks: inverse tail probability, label, and whether narrow pages omit it.
 const SHARES: [(f64, &str, bool); 7] = [
-    (1.0, "all", false),
-    (2.0, "half", true),
-    (10.0, "1 in 10", true),
-    (100.0, "1 in 100", false),
-    (1_000.0, "1 in 1,000", true),
-    (10_000.0, "1 in 10,000", false),
-    (100_000.0, "1 in 100,000", true),
+    (1.0, "min", false),
+    (2.0, "p50", true),
+    (10.0, "p90", true),
+    (100.0, "p99", false),
+    (1_000.0, "p99.9", true),
+    (10_000.0, "p99.99", false),
+    (100_000.0, "p99.999", true),
 ];
 
 /// Pairs `(n, us)`: one record in `n` took longer than `us` microseconds.
@@ -117,38 +108,10 @@ fn points(distribution: &Distribution) -> Vec<(f64, f64)> {
         .collect()
 }
 
-/// Round latencies within the bounds: 1, 10, 100 µs and so on, with steps between them if these are
-/// few.
-fn decades(least: f64, most: f64) -> Vec<f64> {
-    let steps: &[f64] = match (most / least).log10() {
-        span if span < 2.0 => &[1.0, 2.0, 5.0],
-        _ => &[1.0],
-    };
-    let powers = (-1..=9).map(|power| 10f64.powi(power));
-    powers
-        .flat_map(|power| steps.iter().map(move |step| step * power))
-        .filter(|us| (least..=most).contains(us))
-        .collect()
-}
-
-/// Formats a round duration: `20 µs`, `1 ms`, `10 s`.
-fn round_time(us: f64) -> String {
-    match us {
-        us if us < 999.0 => format!("{} µs", (us * 10.0).round() / 10.0),
-        us if us < 999e3 => format!("{} ms", (us / 1e3).round()),
-        us => format!("{} s", (us / 1e6).round()),
-    }
-}
-
 /// The legend, which also gives the numbers for readers who cannot tell the colours apart.
 fn table(curves: &[Curve<'_>], are_tails_void: bool) -> String {
-    const HEADS: [&str; 4] = [
-        "half took longer than",
-        "1 in 100",
-        "1 in 1,000",
-        "the longest",
-    ];
-    const WITHOUT: &str = "half, without a broker";
+    const HEADS: [&str; 4] = ["p50", "p99", "p99.9", "max"];
+    const WITHOUT: &str = "p50 without a broker";
     let has_machine = curves.iter().any(|it| it.machine.is_some());
     let heads = HEADS.iter().chain(has_machine.then_some(&WITHOUT));
     let heads: String = heads
@@ -198,6 +161,6 @@ fn table(curves: &[Curve<'_>], are_tails_void: bool) -> String {
 }
 
 /// Each cell carries its heading, because narrow pages hide the header row.
-fn cell(head: &str, figure: &str) -> String {
+pub(super) fn cell(head: &str, figure: &str) -> String {
     format!("<td class=\"n\" data-head=\"{head}\">{figure}</td>")
 }

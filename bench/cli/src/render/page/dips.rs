@@ -38,18 +38,20 @@ pub(super) fn describe(timeline: &Timeline, flushed_s: &Timeline, step_s: f64) -
     let dips = dips(timeline);
     let seconds = |steps: usize| format!("{:.1} s", steps as f64 * step_s);
     let Some(longest) = dips.iter().map(ExactSizeIterator::len).max() else {
-        return "It never fell below half of its usual rate.".to_owned();
+        return "Throughput never fell below half of its median.".to_owned();
     };
     let longest = seconds(longest);
     let mut told = match dips.len() {
-        1 => format!("It fell below half of its usual rate once, for {longest}."),
+        1 => format!("Throughput fell below half of its median once, for {longest}."),
         times => {
-            format!("It fell below half of its usual rate {times} times, for {longest} at most.")
+            format!(
+                "Throughput fell below half of its median {times} times, for {longest} at most."
+            )
         }
     };
     let still = timeline.0.iter().filter(|&&rate| rate == 0.0).count();
     if still > 0 {
-        told += &format!(" Nothing at all moved for {}.", seconds(still));
+        told += &format!(" It was zero for {}.", seconds(still));
     }
     let flushes = long_flushes(flushed_s, step_s);
     let meets = |dip: &&Range<usize>| {
@@ -59,10 +61,10 @@ pub(super) fn describe(timeline: &Timeline, flushed_s: &Timeline, step_s: f64) -
     };
     told += match (dips.iter().filter(meets).count(), dips.len()) {
         (0, _) => "",
-        (1, 1) => " The disk was emptying its own cache then.",
-        (explained, all) if explained == all => " Each time the disk was emptying its own cache.",
+        (1, 1) => " The disk was flushing its cache then.",
+        (explained, all) if explained == all => " Each time the disk was flushing its cache.",
         (explained, _) => {
-            return format!("{told} In {explained} of them the disk was emptying its own cache.");
+            return format!("{told} In {explained} of them the disk was flushing its cache.");
         }
     };
     told
@@ -91,7 +93,7 @@ mod tests {
         assert_eq!(dips(&timeline), [1..3, 5..6]);
         let told = describe(&timeline, &Timeline::default(), 0.1);
         assert!(told.contains("2 times, for 0.2 s at most"), "{told}");
-        assert!(told.contains("Nothing at all moved for 0.1 s."), "{told}");
+        assert!(told.contains("It was zero for 0.1 s."), "{told}");
     }
 
     #[test]
@@ -103,7 +105,10 @@ mod tests {
     #[test]
     fn an_even_timeline_has_no_dips() {
         let even = Timeline(vec![10.0, 9.0, 11.0, 6.0]);
-        assert!(describe(&even, &Timeline::default(), 0.1).starts_with("It never fell below half"));
+        assert!(
+            describe(&even, &Timeline::default(), 0.1)
+                .starts_with("Throughput never fell below half")
+        );
     }
 
     #[test]
@@ -113,7 +118,7 @@ mod tests {
         flushed.0[5] = 0.31;
         let told = describe(&timeline, &flushed, 0.1);
         assert!(
-            told.contains("In 1 of them the disk was emptying"),
+            told.contains("In 1 of them the disk was flushing"),
             "{told}"
         );
     }

@@ -6,8 +6,13 @@ use corelog_testbed::quantity::ByteSize;
 use jiff::Timestamp;
 
 use super::escape::Escaped;
+use super::folded;
 use super::words::counted;
-use crate::results::{Report, Settings};
+use crate::render::text::describe;
+use crate::results::{Report, Settings, clients};
+
+const DURABILITIES: &str = "a setting, which this test does not verify: sync acknowledges after an \
+                            fsync, written before it, and memory before any write";
 
 /// The line above the headline.
 pub(super) fn kind(report: &Report) -> String {
@@ -47,29 +52,52 @@ pub(super) fn remarks<'a>(reports: impl Iterator<Item = (&'a Report, &'a str)>) 
     }
     match lines.is_empty() {
         true => String::new(),
-        false => format!(
-            "\n<h2>What to keep in mind</h2>\n<ul>\n{}</ul>\n",
-            lines.concat()
-        ),
+        false => format!("\n<h2>Notes</h2>\n<ul>\n{}</ul>\n", lines.concat()),
     }
 }
 
-pub(super) fn facts(report: &Report) -> String {
+pub(super) fn as_text(text: &str) -> String {
+    folded(
+        "The report as text",
+        &format!("<pre>{}</pre>\n", Escaped(text)),
+    )
+}
+
+/// `name` is empty on the page of a single run.
+pub(super) fn setup(report: &Report, name: &str) -> String {
+    let workload = report.openmessaging.as_ref().map(|it| describe(&it.load));
+    setup_with(report, name, workload)
+}
+
+/// `workload` describes a workload file in several lines.
+pub(super) fn setup_with(report: &Report, name: &str, workload: Option<String>) -> String {
     let mut facts = vec![("Machine", machine(report)), ("Broker", broker(report))];
     facts.extend(report.replication.map(|it| ("Cluster", it.to_string())));
-    match report.workloads.as_slice() {
-        [] => facts.push(("Load", load(&report.settings))),
-        workloads => facts.extend(workloads.iter().map(|it| (&*it.name, load(&it.settings)))),
+    match (workload, report.workloads.as_slice()) {
+        (Some(text), _) => facts.push((
+            "Workload",
+            text.trim_start_matches("Workload: ")
+                .trim_end()
+                .replace("\n ", ";"),
+        )),
+        (None, []) => facts.push(("Workload", load(&report.settings))),
+        (None, all) => facts.extend(all.iter().map(|it| (&*it.name, load(&it.settings)))),
     }
+    facts.extend(clients::facts(&report.clients));
+    facts.push(("Durability", DURABILITIES.to_owned()));
     let fact = |(name, text): &(&str, String)| {
         format!("<dt>{}</dt><dd>{}</dd>\n", Escaped(name), Escaped(text))
     };
     let mut lines: String = facts.iter().map(fact).collect();
     if !report.command.is_empty() {
         let command = Escaped(&report.command);
-        lines += &format!("<dt>Do it again</dt><dd><code>{command}</code></dd>\n");
+        lines += &format!("<dt>Command</dt><dd><code>{command}</code></dd>\n");
     }
-    format!("<dl>\n{lines}</dl>\n")
+    let of = if name.is_empty() { "" } else { " of " };
+    format!(
+        "\n<h2>Setup{of}{}</h2>\n<dl>\n{lines}</dl>\n",
+        Escaped(name)
+    )
 }
 
 fn machine(report: &Report) -> String {
@@ -95,7 +123,7 @@ fn broker(report: &Report) -> String {
     } = &report.settings;
     match brokers.as_str() {
         "embedded" => format!("Corelog {}, started for this run; {layout}", report.version),
-        brokers => format!("running already, at {brokers}"),
+        brokers => format!("external, at {brokers}"),
     }
 }
 

@@ -1,17 +1,16 @@
-//! The page of a run that ended because the broker lost records.
+//! The page of a run that failed without a report.
 
 use super::data::Data;
 use super::escape::Escaped;
 use super::whole;
+use crate::results::outcome::Outcome;
 
-/// `fault` names the lost records and the measurement that lost them.
-pub(crate) fn page(fault: &str, command: &str) -> String {
-    const HEADLINE: &str = "This run failed: the broker does not keep what it is given";
-    let (fault, command) = (Escaped(fault), Escaped(command));
+pub(crate) fn page(outcome: &Outcome, command: &str) -> String {
+    const HEADLINE: &str = "This run failed";
     let body = format!(
-        "<p class=\"kind\">Load test</p>\n<h1 class=\"bad\">{HEADLINE}</h1>\n<p class=\"lead\">{fault}</p>\n\
-         <p>Whatever such a broker was measured at is worth nothing, so there are no figures.</p>\n\
-         <dl>\n<dt>Do it again</dt><dd><code>{command}</code></dd>\n</dl>\n"
+        "<p class=\"kind\">Load test</p>\n<h1 class=\"bad\">{HEADLINE}</h1>\n\
+         <dl>\n<dt>Command</dt><dd><code>{}</code></dd>\n</dl>\n",
+        Escaped(command)
     );
-    whole(HEADLINE, &[body], &Data::none())
+    whole(outcome, HEADLINE, &[body], &Data::none())
 }

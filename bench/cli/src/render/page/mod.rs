@@ -1,10 +1,11 @@
 //! The report as a self-contained HTML page without scripts.
 //!
-//! The page is written in sentences, for readers who do not know this tool. All external text
+//! Every page begins with the verdict. All external text
 //! passes through [`Escaped`]. [`words`] and similar modules return plain text, which the caller
 //! must escape.
 
 mod against;
+mod axis;
 mod bars;
 mod chart;
 mod contest;
@@ -15,16 +16,19 @@ mod escape;
 mod facts;
 mod failure;
 mod headline;
+mod latency_over_time;
 mod run;
 mod runs;
+mod sweep;
 mod time_line;
 mod words;
 
 pub(crate) use data::runs_in;
 pub(crate) use failure::page as of_failure;
 pub(crate) use run::page;
-pub(crate) use {against::page as of_two, runs::page as of_several};
+pub(crate) use {against::page as of_two, runs::page as of_several, sweep::page as of_sweep};
 
+use crate::results::outcome::{Outcome, Status};
 use data::Data;
 use escape::Escaped;
 
@@ -34,15 +38,31 @@ const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'";
 const LOOK: &str = include_str!("look.css");
 
 /// The page around its parts, which are HTML. `title` is plain text.
-fn whole(title: &str, parts: &[String], data: &Data) -> String {
+fn whole(outcome: &Outcome, title: &str, parts: &[String], data: &Data) -> String {
+    let title = match outcome.status {
+        Status::Valid | Status::Failed => format!("Load test: {title}"),
+        status => format!("Load test, {status}: {title}"),
+    };
     format!(
         "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
          <meta name=\"viewport\" content=\"width=device-width\">\n\
          <meta http-equiv=\"Content-Security-Policy\" content=\"{POLICY}\">\n\
-         <title>{}</title>\n<style>\n{LOOK}</style>\n</head>\n<body>\n{}\n{data}</body>\n</html>\n",
-        Escaped(title),
+         <title>{}</title>\n<style>\n{LOOK}</style>\n</head>\n<body>\n{}{}\n{data}</body>\n</html>\n",
+        Escaped(&title),
+        verdict(outcome),
         parts.concat()
     )
+}
+
+fn verdict(Outcome { status, reasons }: &Outcome) -> String {
+    let class = if *status == Status::Valid {
+        "good"
+    } else {
+        "bad"
+    };
+    let reason = |it: &String| format!("<p>{}</p>", Escaped(it));
+    let reasons: String = reasons.iter().map(reason).collect();
+    format!("<div class=\"verdict {class}\"><b>Verdict: {status}</b>{reasons}</div>\n")
 }
 
 /// A section with a heading and an introduction. Empty if `content` is.

@@ -7,14 +7,14 @@ use super::data::Data;
 use super::escape::Escaped;
 use super::time_line::{TimelineSeries, charts};
 use super::words::{self, Caption, Time, counted};
-use super::{bars, facts, folded, headline, section, whole};
+use super::{bars, facts, headline, latency_over_time, section, whole};
 use crate::results::{Group, Knee, Latency, Rebalance, Report, Throughput, Until};
 
-pub(super) const HOW_TO_READ: &str = "Read it so: where a line crosses “1 in 100”, one record in 100 took longer than the \
-     time on the left. A dashed line is the same way without a broker.";
+pub(super) const HOW_TO_READ: &str = "By percentile, from when a record was due: publish latency ends at the \
+     acknowledgement, end-to-end latency at the consumer. A dashed line, if any, is the same path without a broker.";
 
-pub(super) const PARTS: &str = "Megabytes a second, in parts that were measured one after the other. A dashed line is \
-     what the figure is compared with.";
+pub(super) const PARTS: &str =
+    "In MB/s; slices and rounds follow each other. A dashed line, if any, is the ceiling.";
 
 pub(crate) fn page(report: &Report) -> String {
     let figures = report.all_throughput();
@@ -24,42 +24,25 @@ pub(crate) fn page(report: &Report) -> String {
         facts::kind(report),
         headline::top(report),
         section(
-            "How fast, and how fast it could be",
+            "Throughput",
             &bars::about(&figures),
             &bars::table(report, &figures),
         ),
         latencies(report),
-        section(
-            "Second by second",
-            PARTS,
-            &charts(&courses, report.timeline_step_s),
-        ),
+        latency_over_time::section(&[("", vec![report])]),
+        section("Throughput over time", PARTS, &charts(&courses)),
         knees(&report.knees),
         report.group.as_ref().map(group).unwrap_or_default(),
         facts::remarks([(report, "")].into_iter()),
-        about(report, "The machine and the load"),
+        facts::setup(report, ""),
+        facts::as_text(&report.to_text()),
     ];
-    let title = format!("Load test: {}", headline::headline(report));
-    whole(&title, &parts, &Data::of(report))
-}
-
-/// The run's setup and its text report.
-pub(super) fn about(report: &Report, heading: &str) -> String {
-    let text = format!("<pre>{}</pre>\n", Escaped(&report.to_text()));
-    let text = folded("All figures as text", &text);
-    format!(
-        "\n<h2>{}</h2>\n{}{text}",
-        Escaped(heading),
-        facts::facts(report)
+    whole(
+        &report.outcome(),
+        &headline::headline(report),
+        &parts,
+        &Data::of(&report.json()),
     )
-}
-
-/// Where a latency ends.
-pub(super) fn until(until: Until) -> &'static str {
-    match until {
-        Until::Consumed => "a consumer has it",
-        Until::Acknowledged => "its producer knows that it is stored",
-    }
 }
 
 fn latencies(report: &Report) -> String {
@@ -69,19 +52,17 @@ fn latencies(report: &Report) -> String {
         let figures = report.latency.iter().filter(|it| it.until == ends);
         let figures: Vec<_> = figures.map(|it| it.curve()).collect();
         if !figures.is_empty() {
-            let until = until(ends);
-            content += &format!("<h3>From the moment when a record was due until {until}</h3>\n");
+            content += &format!("<h3>{}</h3>\n", words::latency_kind(ends));
             content += &curves(&figures, are_tails_void);
         }
     }
     let produced = report.throughput.iter();
     let produced: Vec<_> = produced.filter_map(|it| it.curve(report)).collect();
     if !produced.is_empty() {
-        content += "<h3>Until a record is acknowledged, while producers send as fast as they can\
-                    <small>Records wait in a row then: this is the price of speed, not the shortest way.</small></h3>\n";
+        content += "<h3>Publish latency at full speed<small>It includes the wait in the producer's buffer.</small></h3>\n";
         content += &curves(&produced, are_tails_void);
     }
-    section("How long a record takes", HOW_TO_READ, &content)
+    section("Latency", HOW_TO_READ, &content)
 }
 
 impl Latency {
@@ -103,7 +84,7 @@ impl Latency {
 impl Throughput {
     /// The ack latency curve, if there were acknowledgements.
     pub(super) fn curve(&self, report: &Report) -> Option<Curve<'_>> {
-        let words = self.words(report);
+        let words = self.words(report).of_acknowledgements();
         Some(Curve {
             title: words.title,
             detail: words.detail,
@@ -119,6 +100,7 @@ impl Throughput {
             title: words.title,
             detail: words.detail,
             timeline: &self.timeline_mb_per_s,
+            step_s: report.timeline_step_s,
             flushed_s: &self.timeline_flushed_s,
             beside: self.ceiling.as_ref().map(|it| it.mb_per_s),
         }
@@ -127,9 +109,9 @@ impl Throughput {
 
 fn knees(knees: &[Knee]) -> String {
     let line = |knee: &Knee| {
-        let Caption { title, detail, .. } = words::latency(&knee.title());
+        let Caption { title, detail } = words::throughput(&knee.title());
         let rate = match knee.highest_rate {
-            Some(rate) => format!("{} records a second", Thousands(rate)),
+            Some(rate) => format!("{} records/s", Thousands(rate)),
             None => "None of the rates that were tried".to_owned(),
         };
         let (title, detail) = (Escaped(&title), Escaped(&detail));
@@ -143,8 +125,8 @@ fn knees(knees: &[Knee]) -> String {
         false => format!("<table>\n{lines}</table>\n"),
     };
     section(
-        "How much it takes before records have to wait",
-        "Records were sent when they were due, at ever higher rates.",
+        "Highest rate within a p99 bound",
+        "An open-loop load at rising rates.",
         &content,
     )
 }
@@ -165,7 +147,7 @@ fn group(group: &Group) -> String {
         (
             Time(joining_us).to_string(),
             format!(
-                "until all {} members had their share of the partitions",
+                "until all {} members had their assignments",
                 group.members + 1
             ),
         ),
@@ -176,7 +158,7 @@ fn group(group: &Group) -> String {
     ];
     if let Some(pause) = longest_pause_us {
         let before =
-            longest_pause_before_us.map(|it| format!("; {} while nobody came or went", Time(it)));
+            longest_pause_before_us.map(|it| format!("; {} before the rebalance", Time(it)));
         let what = "without records, at most, for partitions that kept their owner";
         lines.push((
             Time(pause).to_string(),
@@ -185,14 +167,14 @@ fn group(group: &Group) -> String {
     }
     lines.push((
         counted(rebalance.delivered_twice, "record"),
-        format!("of {} came twice", Thousands(rebalance.records)),
+        format!("of {} were delivered twice", Thousands(rebalance.records)),
     ));
     let line = |(figure, what): &(String, String)| format!("<li><b>{figure}</b>{what}</li>\n");
     let lines: String = lines.iter().map(line).collect();
     section(
-        "When one more consumer joins",
+        "Rebalance",
         &format!(
-            "A group of {} reads {} records a second, which go on while it changes.",
+            "A group of {} reads {} records/s, while one more joins and leaves.",
             counted(group.members as u64, "consumer"),
             Thousands::of(rebalance.records_per_s)
         ),

@@ -7,71 +7,86 @@ use super::escape::Escaped;
 use super::run::{HOW_TO_READ, PARTS};
 use super::time_line::charts_to_scale;
 use super::words::{self, Caption, counted, times};
-use super::{facts, folded, run, section, whole};
+use super::{facts, folded, latency_over_time, section, whole};
 use crate::render::compare::{Comparison, Row, Run};
-use crate::results::Report;
+use crate::results::RowName;
+use crate::results::outcome::{Outcome, Status};
 
 pub(crate) fn page(comparison: &Comparison) -> String {
     let runs = &comparison.runs;
-    let names = short_names(runs);
+    let names = short_names(runs).into_iter().enumerate();
+    let names = Vec::from_iter(names.map(|(run, name)| comparison.title(run, &name)));
     let rows = comparison.rows();
-    let contests: Vec<_> = rows.iter().map(|row| contest(row, &names)).collect();
-    let (heading, lead) = headline(&contests);
-    let about = runs
+    let contests: Vec<_> = rows
         .iter()
-        .zip(&names)
-        .map(|(run, name)| run::about(&run.report, &format!("{name}: the machine and the load")));
+        .map(|row| contest(comparison, row, &names))
+        .collect();
+    let outcome = comparison.outcome(Outcome::default());
+    let (heading, top) = top(&outcome, headline(&contests), &comparison.differences());
+    let named = || {
+        runs.iter()
+            .map(|it| &it.report)
+            .zip(names.iter().map(String::as_str))
+    };
+    let about = named()
+        .map(|(report, name)| facts::setup(report, name) + &facts::as_text(&report.to_text()));
     let parts = [
         facts::warnings(runs.iter().map(|it| &it.report)),
         format!(
-            "<p class=\"kind\">{} beside each other</p>\n",
+            "<p class=\"kind\">Comparison of {}</p>\n",
             counted(runs.len() as u64, "load test")
         ),
-        top(
-            &heading,
-            &lead,
-            runs.iter().map(|it| &it.report).zip(&names),
-        ),
+        top,
         section(
-            "Figure by figure",
-            "The longest bar is the largest figure; the best one is in bold.",
+            "Results",
+            "The best of each is in bold.",
             &contests
                 .iter()
                 .map(BarComparison::to_html)
                 .collect::<String>(),
         ),
-        facts::remarks(
-            runs.iter()
-                .map(|it| &it.report)
-                .zip(names.iter().map(String::as_str)),
-        ),
+        facts::remarks(named()),
         latencies(comparison, &names),
+        latency_over_time::section(&Vec::from_iter(named().map(|(it, name)| (name, vec![it])))),
         courses(comparison, &names),
         about.collect(),
     ];
-    whole(&format!("Load test: {heading}"), &parts, &Data::of(runs))
+    whole(&outcome, &heading, &parts, &Data::of(runs))
 }
 
-/// A headline for runs of which each may have failed.
-pub(super) fn top<'a>(
-    heading: &str,
-    lead: &str,
-    reports: impl Iterator<Item = (&'a Report, &'a String)>,
-) -> String {
-    let failed: Vec<_> = reports.filter(|(it, _)| !it.is_good()).collect();
-    if failed.is_empty() {
-        let (heading, lead) = (Escaped(heading), Escaped(lead));
-        return format!(
-            "<h1>{heading}</h1>\n<p class=\"lead\">{lead} <span class=\"good\">✓ Every record came back whole.</span></p>\n"
+/// The title of a page of several runs, and the HTML of its top. No run wins if one has failed.
+pub(super) fn top(
+    outcome: &Outcome,
+    (heading, lead): (String, String),
+    differences: &[&str],
+) -> (String, String) {
+    const FAILED: &str = "A run failed";
+    if outcome.status == Status::Failed {
+        return (
+            FAILED.to_owned(),
+            format!("<h1 class=\"bad\">{FAILED}</h1>\n"),
         );
     }
-    let mut names: Vec<_> = failed.into_iter().map(|(_, name)| &**name).collect();
-    names.dedup();
-    let names = Escaped(&names.join(", ")).to_string();
-    format!(
-        "<h1 class=\"bad\">Failed: {names}</h1>\n<p class=\"lead\"><strong class=\"bad\">✗ Records were lost, damaged or \
-         out of order. Such figures are worth nothing.</strong></p>\n"
-    )
+    let mut html = format!(
+        "<h1>{}</h1>\n<p class=\"lead\">{}</p>\n",
+        Escaped(&heading),
+        Escaped(&lead)
+    );
+    for difference in differences {
+        html += &format!("<p><b>{}</b></p>\n", Escaped(difference));
+    }
+    (heading, html)
+}
+
+impl Comparison {
+    /// Without a latency row of that name, the latencies are those of a throughput's acknowledgements.
+    pub(super) fn latency_caption(&self, what: &RowName) -> Caption {
+        let mut rows = self.runs.iter().flat_map(|it| &it.report.latency);
+        match rows.find(|it| self.key(&it.what) == *what) {
+            Some(row) => words::latency(what, row.until),
+            None => words::throughput(what).of_acknowledgements(),
+        }
+    }
 }
 
 /// File names without directory and extension, if those are unique.
@@ -90,7 +105,7 @@ fn short_names(runs: &[Run]) -> Vec<String> {
     }
 }
 
-fn contest(row: &Row, names: &[String]) -> BarComparison {
+fn contest(comparison: &Comparison, row: &Row, names: &[String]) -> BarComparison {
     let first = row.figures[0].filter(|&first| first > 0.0);
     let entries = names.iter().zip(&row.figures).enumerate();
     let entries = entries.map(|(number, (name, &figure))| {
@@ -104,7 +119,7 @@ fn contest(row: &Row, names: &[String]) -> BarComparison {
             }),
         }
     });
-    BarComparison::new(&row.what, row.unit, entries.collect())
+    BarComparison::new(comparison, &row.what, row.unit, entries.collect())
 }
 
 fn latencies(comparison: &Comparison, names: &[String]) -> String {
@@ -113,22 +128,25 @@ fn latencies(comparison: &Comparison, names: &[String]) -> String {
     for what in comparison.latency_names() {
         let figures = runs().filter_map(|(run, name)| {
             let mut latencies = run.report.latency.iter();
-            let curve = latencies.find(|it| it.what == what)?.curve();
+            let curve = latencies
+                .find(|it| comparison.key(&it.what) == what)?
+                .curve();
             Some((curve.named(name), run.report.tails_are_void()))
         });
-        content += &of_one(&words::latency(&what), figures.collect());
+        content += &of_one(&comparison.latency_caption(&what), figures.collect());
     }
     for what in comparison.throughput_names() {
         let figures = runs().filter_map(|(run, name)| {
             let mut figures = run.report.all_throughput().into_iter();
-            let curve = figures.find(|it| it.what == what)?.curve(&run.report)?;
+            let curve = figures
+                .find(|it| comparison.key(&it.what) == what)?
+                .curve(&run.report)?;
             Some((curve.named(name), run.report.tails_are_void()))
         });
-        let mut words = words::throughput(&what, true);
-        words.detail += "; until a record is acknowledged, at full speed";
+        let words = words::throughput(&what).of_acknowledgements();
         content += &of_one(&words, figures.collect());
     }
-    section("How long a record takes", HOW_TO_READ, &content)
+    section("Latency", HOW_TO_READ, &content)
 }
 
 /// The curves of one result. One noisy run marks all tails as unreliable, since they are compared.
@@ -139,20 +157,19 @@ fn of_one(words: &Caption, figures: Vec<(Curve<'_>, bool)>) -> String {
 }
 
 fn courses(comparison: &Comparison, names: &[String]) -> String {
-    let step_s = comparison.runs[0].report.timeline_step_s;
     let mut content = String::new();
     for what in comparison.throughput_names() {
         let courses = comparison.runs.iter().zip(names).filter_map(|(run, name)| {
             let mut figures = run.report.all_throughput().into_iter();
             Some(
                 figures
-                    .find(|it| it.what == what)?
+                    .find(|it| comparison.key(&it.what) == what)?
                     .course(&run.report)
                     .named(name),
             )
         });
-        let charts = charts_to_scale(&courses.collect::<Vec<_>>(), step_s);
-        content += &under(&words::throughput(&what, true), &charts);
+        let charts = charts_to_scale(&courses.collect::<Vec<_>>());
+        content += &under(&words::throughput(&what), &charts);
     }
     time_lines(&content)
 }
@@ -162,9 +179,9 @@ pub(super) fn time_lines(charts: &str) -> String {
     match charts.is_empty() {
         true => String::new(),
         false => section(
-            "Second by second",
+            "Throughput over time",
             PARTS,
-            &folded("Show how even each figure was", charts),
+            &folded("Show the charts", charts),
         ),
     }
 }

@@ -71,8 +71,8 @@ fn a_page_is_read_back_as_the_run_that_it_shows() {
     assert_eq!(runs.len(), 1);
     assert_eq!(runs[0].name, "page.html");
     assert_eq!(
-        runs[0].report.to_json().unwrap(),
-        written.to_json().unwrap()
+        serde_json::to_value(runs[0].report.json()).unwrap(),
+        serde_json::to_value(written.json()).unwrap()
     );
 }
 
@@ -101,9 +101,9 @@ fn a_page_that_holds_no_run_is_rejected() {
 fn the_headline_is_the_figure_with_its_share_and_that_all_came_back() {
     let page = page(&report());
     for part in [
-        "<h1>750 MB/s written, and every record survives the broker&#39;s death</h1>",
+        "<h1>Producer throughput: 750 MB/s at durability written</h1>",
         "That is 75 % of what this machine does without a broker",
-        "✓ All 1,234,567 records came back whole.",
+        "All 1,234,567 records were read back intact.",
     ] {
         assert!(page.contains(part), "{part} is not in {}", seen(&page));
     }
@@ -116,12 +116,11 @@ fn what_is_safe_on_the_disk_comes_before_what_is_faster() {
     safe.what = "produce, sync, 1 MiB".into();
     safe.mb_per_s = 322.0;
     report.throughput.push(safe);
-    let headline =
-        "<h1>322 MB/s, and every record is safe on the disk before its sender hears so</h1>";
+    let headline = "<h1>Producer throughput: 322 MB/s at durability sync</h1>";
     assert!(page(&report).contains(headline));
     // There are no acknowledgements at acks=0.
     report.settings.acks = "0".into();
-    assert!(page(&report).contains("<h1>322 MB/s sent without waiting for an answer</h1>"));
+    assert!(page(&report).contains("<h1>Producer throughput: 322 MB/s at acks=0</h1>"));
 }
 
 #[test]
@@ -132,7 +131,7 @@ fn a_latency_in_the_headline_is_of_the_strongest_durability_and_says_so() {
     weaker.what = "memory, one at a time".into();
     weaker.measured.p50_us = 50.0;
     report.latency.insert(0, weaker);
-    let headline = "<h1>Safe on the disk: half of the records took less than 400 µs</h1>";
+    let headline = "<h1>End-to-end latency: p50 of 400 µs at durability sync</h1>";
     assert!(page(&report).contains(headline), "{}", seen(&page(&report)));
 }
 
@@ -144,7 +143,7 @@ fn a_failed_run_says_so_at_the_top_in_red() {
     let headline = "<h1 class=\"bad\">This run failed: 7 records did not come back</h1>";
     assert!(page.contains(headline), "{}", seen(&page));
     assert!(page.contains("<title>Load test: This run failed"));
-    assert!(!page.contains("came back whole."), "{}", seen(&page));
+    assert!(!page.contains("were read back intact"), "{}", seen(&page));
     assert!(!page.contains("class=\"tiles\""));
 }
 
@@ -160,16 +159,16 @@ fn more_than_the_machine_does_without_a_broker_is_a_multiple() {
 }
 
 #[test]
-fn latencies_are_reported_in_words() {
+fn latencies_are_percentiles_and_no_durability_is_promised() {
     let page = page(&report());
     for part in [
-        "half took longer than",
-        "1 in 100",
+        ">p50</th>",
+        ">p99</th>",
         "one record at a time; 1,000 records",
     ] {
         assert!(page.contains(part), "{part} is not in {}", seen(&page));
     }
-    assert!(!seen(&page).split("<pre>").next().unwrap().contains("p99"));
+    assert!(!page.contains("survives") && !page.contains("safe on"));
 }
 
 #[test]
@@ -184,11 +183,5 @@ fn what_was_not_measured_has_no_section() {
         .skip(1)
         .map(|it| it.split('<').next().unwrap())
         .collect();
-    assert_eq!(
-        headings,
-        [
-            "How fast, and how fast it could be",
-            "The machine and the load"
-        ]
-    );
+    assert_eq!(headings, ["Throughput", "Setup"]);
 }

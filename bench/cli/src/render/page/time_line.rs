@@ -2,7 +2,8 @@
 
 use corelog_testbed::quantity::Rate;
 
-use super::chart::{Chart, Line, MACHINE, Tick, colour, round_steps};
+use super::axis::{linear_ticks, time_ticks};
+use super::chart::{Chart, Line, MACHINE, colour};
 use super::dips;
 use super::escape::Escaped;
 use crate::results::timeline::Timeline;
@@ -17,6 +18,7 @@ pub(super) struct TimelineSeries<'a> {
     pub(super) title: String,
     pub(super) detail: String,
     pub(super) timeline: &'a Timeline,
+    pub(super) step_s: f64,
     /// Disk flush time per step, which may explain dips. Empty if unknown.
     pub(super) flushed_s: &'a Timeline,
     /// The baseline, in megabytes per second.
@@ -41,30 +43,30 @@ impl TimelineSeries<'_> {
 }
 
 /// Small charts beside each other, each with its own scale.
-pub(super) fn charts(courses: &[TimelineSeries<'_>], step_s: f64) -> String {
-    let charts = courses.iter().map(|it| chart(it, step_s, it.highest()));
+pub(super) fn charts(courses: &[TimelineSeries<'_>]) -> String {
+    let charts = courses.iter().map(|it| chart(it, it.highest()));
     together(charts.collect())
 }
 
 /// The same to one scale, for results that are compared.
-pub(super) fn charts_to_scale(courses: &[TimelineSeries<'_>], step_s: f64) -> String {
+pub(super) fn charts_to_scale(courses: &[TimelineSeries<'_>]) -> String {
     let highest = courses
         .iter()
         .map(TimelineSeries::highest)
         .fold(0.0, f64::max);
-    let charts = courses.iter().map(|it| chart(it, step_s, highest));
+    let charts = courses.iter().map(|it| chart(it, highest));
     together(charts.collect())
 }
 
-fn together(charts: String) -> String {
+pub(super) fn together(charts: String) -> String {
     match charts.is_empty() {
         true => charts,
         false => format!("<div class=\"charts\">\n{charts}</div>\n"),
     }
 }
 
-fn chart(course: &TimelineSeries<'_>, step_s: f64, highest: f64) -> String {
-    let rates = &course.timeline.0;
+fn chart(course: &TimelineSeries<'_>, highest: f64) -> String {
+    let (rates, step_s) = (&course.timeline.0, course.step_s);
     if rates.len() < FEWEST_STEPS || highest <= 0.0 {
         return String::new();
     }
@@ -82,25 +84,12 @@ fn chart(course: &TimelineSeries<'_>, step_s: f64, highest: f64) -> String {
         points: vec![(0.0, beside / top), (1.0, beside / top)],
     }));
     let seconds = last * step_s;
-    let tick = |place: f64, label: String| Tick {
-        place,
-        label,
-        is_minor: false,
-    };
     let chart = Chart {
-        about: format!(
-            "{}: megabytes a second over {seconds:.0} seconds",
-            course.title
-        ),
+        about: format!("{}: MB/s over {seconds:.0} seconds", course.title),
         lines,
-        up: round_steps(top, 4)
-            .into_iter()
-            .map(|rate| tick(rate / top, Rate(rate).to_string()))
-            .collect(),
-        across: round_steps(seconds, 5)
-            .into_iter()
-            .map(|at| tick(at / seconds, format!("{} s", (at * 10.0).round() / 10.0)))
-            .collect(),
+        dots: Vec::new(),
+        up: linear_ticks(top, 4, |rate| Rate(rate).to_string()),
+        across: time_ticks(seconds),
     };
     let (title, detail) = (Escaped(&course.title), Escaped(&course.detail));
     format!(

@@ -1,151 +1,98 @@
-//! Describes rows in prose.
+//! Describes rows in the terms of Kafka and the OpenMessaging Benchmark. A durability is named as
+//! the setting that it is: a load test kills no broker, and so promises nothing.
 
 use std::fmt;
 
-use corelog_protocol::Durability;
 use corelog_testbed::quantity::{ByteSize, Thousands};
 
-use crate::results::{Activity, Label, Latency, RateCeiling, Report, RowName, Throughput};
+use crate::results::{Activity, Latency, RateCeiling, Report, RowName, Throughput, Until};
 
 /// A result in words.
 pub(super) struct Caption {
     pub(super) title: String,
     /// In small print below the title.
     pub(super) detail: String,
-    /// The text after the MB/s value in a headline.
-    pub(super) claim: String,
 }
 
 impl Caption {
-    fn new(title: &str, detail: impl Into<String>, claim: &str) -> Self {
-        Self {
+    /// The detail begins with the row's workload and durability.
+    fn new(title: &str, what: &RowName, detail: &str) -> Self {
+        let caption = Self {
             title: title.to_owned(),
-            detail: detail.into(),
-            claim: claim.to_owned(),
-        }
+            detail: what.label.workload.clone().unwrap_or_default(),
+        };
+        let durability = what.label.durability.map(|it| format!("durability {it}"));
+        caption.and(&durability.unwrap_or_default()).and(detail)
     }
 
-    fn lasting(mut self, measured_s: Option<f64>) -> Self {
-        if let Some(seconds) = measured_s {
-            self.detail += &format!("; for {seconds:.1} s");
+    fn and(mut self, detail: &str) -> Self {
+        if !self.detail.is_empty() && !detail.is_empty() {
+            self.detail += "; ";
+        }
+        self.detail += detail;
+        self
+    }
+
+    fn lasting(self, measured_s: Option<f64>) -> Self {
+        self.and(
+            &measured_s
+                .map(|it| format!("for {it:.1} s"))
+                .unwrap_or_default(),
+        )
+    }
+
+    /// `name` is empty on the page of a single run.
+    pub(super) fn of_run(mut self, name: &str) -> Self {
+        if !name.is_empty() {
+            self.title += &format!(" of {name}");
         }
         self
     }
 
-    /// Prefixes the title with the workload's name, unless that is `usual`.
-    pub(super) fn of_workload(mut self, name: Option<&str>, usual: &str) -> Self {
-        if let Some(name) = name.filter(|name| *name != usual) {
-            let mut title = self.title.chars();
-            let first = title.next().map(|letter| letter.to_ascii_lowercase());
-            self.title = format!("{name}: {}{}", first.unwrap_or_default(), title.as_str());
+    /// Turns the caption of a throughput into that of its acknowledgements.
+    pub(super) fn of_acknowledgements(self) -> Self {
+        Self {
+            title: "Publish latency at full speed".to_owned(),
+            ..self
         }
-        self
     }
 }
 
-/// `waits`: producers wait for an acknowledgement.
-pub(super) fn throughput(what: &RowName, waits: bool) -> Caption {
-    let label = &what.label;
-    let (caption, usual) = match label.activity {
-        Activity::Burst { batch_bytes } | Activity::Sustained { batch_bytes } => {
-            let batches = format!("batches of {}", ByteSize(batch_bytes));
-            (produced(label, &batches, waits), "produce")
+pub(super) fn throughput(what: &RowName) -> Caption {
+    let produced = |detail: &str| Caption::new("Producer throughput", what, detail);
+    let consumed = |detail: &str| Caption::new("Consumer throughput", what, detail);
+    match what.label.activity {
+        Activity::Burst { batch_bytes } => {
+            produced(&format!("batches of {}; a burst", ByteSize(batch_bytes)))
         }
-        Activity::ManyClients { clients } => {
-            let clients = format!(
-                "{} with one record in flight",
-                counted(clients as u64, "producer")
-            );
-            (produced(label, &clients, waits), "many-clients")
+        Activity::Sustained { batch_bytes } => {
+            produced(&format!("batches of {}; sustained", ByteSize(batch_bytes)))
         }
-        Activity::Acknowledged => (produced(label, "at the workload's rate", waits), ""),
-        Activity::Consumed => (
-            Caption::new("Read by the subscriptions", "all of them together", "read"),
-            "",
-        ),
-        Activity::Group { members } => (
-            Caption::new(
-                &format!(
-                    "Read as a consumer group of {}",
-                    counted(members as u64, "member")
-                ),
-                "each member has its share of the partitions",
-                "read by a consumer group",
-            ),
-            "rebalance",
-        ),
-        Activity::Beginning => (
-            Caption::new(
-                "Read from the beginning",
-                "older records, which Corelog reads from the disk",
-                "read, from the first record on",
-            ),
-            "consume",
-        ),
-        Activity::Tail => (
-            Caption::new(
-                "Read the newest records",
-                "from the broker's memory",
-                "read by consumers that keep up",
-            ),
-            "consume",
-        ),
-        Activity::CatchUp => (
-            Caption::new(
-                "Read old records",
-                "while other consumers read the new ones",
-                "read of old records, while others read the new ones",
-            ),
-            "",
-        ),
-        Activity::FanOut => (
-            Caption::new(
-                "Read by consumers that each want everything",
-                "all of them together",
-                "read by consumers that each want everything",
-            ),
-            "fan-out",
-        ),
-        Activity::Paced { .. }
-        | Activity::Steady { .. }
-        | Activity::Knee { .. }
-        | Activity::Unknown => {
-            return Caption::new(what, "", &format!("for “{what}”"));
+        Activity::ManyClients { clients } => produced(&in_flight(clients)),
+        Activity::Acknowledged => produced(""),
+        Activity::Consumed => consumed("sum of all subscriptions"),
+        Activity::Group { members } => {
+            consumed(&format!("a group of {}", counted(members as u64, "member")))
         }
-    };
-    caption.of_workload(label.workload.as_deref(), usual)
+        Activity::Beginning => consumed("from the beginning"),
+        Activity::Tail => consumed("from the tail"),
+        Activity::CatchUp => consumed("catch-up reads beside tailing consumers"),
+        Activity::FanOut => consumed("sum of consumers that each read all records"),
+        Activity::Knee { p99_bound_us } => {
+            let bound = p99_bound_us.map(|it| format!("p99 within {}", Time(it)));
+            Caption::new("Highest rate", what, &bound.unwrap_or_default())
+        }
+        Activity::Paced { .. } | Activity::Steady { .. } | Activity::Unknown => {
+            Caption::new("Throughput", what, "")
+        }
+    }
 }
 
-/// `how`: how the records were sent.
-fn produced(label: &Label, how: &str, waits: bool) -> Caption {
-    let is_flushed = matches!(label.activity, Activity::Sustained { .. });
-    match label.durability {
-        _ if !waits => Caption::new(
-            "Write without waiting for an answer",
-            how,
-            "sent without waiting for an answer",
-        ),
-        Some(Durability::Sync) => Caption::new(
-            "Write, each record safe on the disk",
-            format!("{how}, flushed before the answer"),
-            "and every record is safe on the disk before its sender hears so",
-        ),
-        Some(Durability::Written) if is_flushed => Caption::new(
-            "Write, flushed afterwards",
-            format!("{how}; the time includes the flush"),
-            "written and flushed",
-        ),
-        Some(Durability::Written) => Caption::new(
-            "Write, not flushed",
-            format!("{how}; survives the broker's death, not a power cut"),
-            "written, and every record survives the broker's death",
-        ),
-        Some(Durability::Memory) | None => Caption::new(
-            "Write into memory",
-            format!("{how}; lost if the broker dies soon after"),
-            "taken into the broker's memory",
-        ),
-    }
+fn in_flight(clients: usize) -> String {
+    format!(
+        "{} with one record in flight",
+        counted(clients as u64, "producer")
+    )
 }
 
 impl Throughput {
@@ -159,59 +106,46 @@ impl Throughput {
         )
     }
 
-    pub(super) fn is_safe(&self) -> bool {
-        self.is_produced() && self.what.label.durability == Some(Durability::Sync)
+    /// Whether producers sent it with `acks=0`, and so waited for no durability.
+    pub(super) fn is_unacknowledged(&self, report: &Report) -> bool {
+        let mut workloads = report.workloads.iter();
+        let whose = workloads.find(|it| Some(&it.name) == self.what.label.workload.as_ref());
+        self.is_produced() && whose.map_or(&report.settings, |it| &it.settings).acks == "0"
     }
 
     pub(super) fn words(&self, report: &Report) -> Caption {
-        let mut workloads = report.workloads.iter();
-        let whose = workloads.find(|it| Some(&it.name) == self.what.label.workload.as_ref());
-        let settings = whose.map_or(&report.settings, |it| &it.settings);
-        let mut words = throughput(&self.what, settings.acks != "0");
-        if self.is_burst() {
-            words.detail += "; a burst";
-        }
-        words.lasting(self.measured_s)
+        let acks = if self.is_unacknowledged(report) {
+            "acks=0"
+        } else {
+            ""
+        };
+        throughput(&self.what).and(acks).lasting(self.measured_s)
     }
 }
 
-/// The guarantee of an acknowledgement at this durability.
-pub(super) fn promise(durability: Durability) -> &'static str {
-    match durability {
-        Durability::Sync => "Safe on the disk",
-        Durability::Written => "Written, not flushed",
-        Durability::Memory => "In the broker's memory",
+pub(super) fn latency_kind(until: Until) -> &'static str {
+    match until {
+        Until::Consumed => "End-to-end latency",
+        Until::Acknowledged => "Publish latency",
     }
 }
 
-pub(super) fn latency(what: &RowName) -> Caption {
-    let label = &what.label;
-    let Some(durability) = label.durability else {
-        return Caption::new(what, "", "");
-    };
-    let detail = match label.activity {
+pub(super) fn latency(what: &RowName, until: Until) -> Caption {
+    let detail = match what.label.activity {
         Activity::Paced { rate: Some(rate) } | Activity::Steady { rate: Some(rate) } => {
-            format!("{} records a second", Thousands(rate))
+            format!("target rate {} records/s", Thousands(rate))
         }
         Activity::Paced { rate: None } => "one record at a time".to_owned(),
-        Activity::Steady { rate: None } => "at half of the full speed".to_owned(),
-        Activity::ManyClients { clients } => format!("{} in flight", Thousands(clients as u64)),
-        Activity::Knee {
-            p99_bound_us: Some(bound),
-        } => format!(
-            "the highest rate at which 99 of 100 records take no longer than {}",
-            Time(bound)
-        ),
-        Activity::Acknowledged => "to the acknowledgement".to_owned(),
-        Activity::Consumed => "to the consumer".to_owned(),
-        _ => return Caption::new(what, "", ""),
+        Activity::Steady { rate: None } => "target rate half of the throughput".to_owned(),
+        Activity::ManyClients { clients } => in_flight(clients),
+        _ => String::new(),
     };
-    Caption::new(promise(durability), detail, "").of_workload(label.workload.as_deref(), "")
+    Caption::new(latency_kind(until), what, &detail)
 }
 
 impl Latency {
     pub(super) fn words(&self) -> Caption {
-        latency(&self.what).lasting(self.measured_s)
+        latency(&self.what, self.until).lasting(self.measured_s)
     }
 }
 

@@ -15,19 +15,6 @@ pub(super) fn write(group: &Group, out: &mut String) -> fmt::Result {
     if let Some(rebalance) = &group.rebalance {
         write_rebalance(rebalance, group, out)?;
     }
-    let verdict = &group.verdict;
-    if !verdict.is_good() {
-        writeln!(
-            out,
-            "  FAILED: of {} records for the group {} were acknowledged, {} came whole; {} out of \
-             order, {} with wrong bytes.",
-            Thousands(verdict.sent),
-            Thousands(verdict.acknowledged),
-            Thousands(verdict.read_back),
-            Thousands(verdict.reordered),
-            Thousands(verdict.damaged)
-        )?;
-    }
     Ok(())
 }
 

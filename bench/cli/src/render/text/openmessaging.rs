@@ -5,24 +5,30 @@ use std::fmt::{self, Write};
 use corelog_testbed::latency::Micros;
 use corelog_testbed::quantity::{ByteSize, Thousands};
 
-use super::{bracketed, brokers, counted, end_line, write_machine, write_remarks};
+use super::{bracketed, brokers, counted, end_line, write_clients, write_machine, write_remarks};
 use crate::plan::openmessaging::{KeyDistributor, Load};
 use crate::results::openmessaging::{Backlog, Interval, Results};
-use crate::results::{Activity, Report};
+use crate::results::timeline::Timeline;
+use crate::results::{Activity, Report, Until, median};
 
+/// Blocks of a sparkline.
+const SPARKLINE: usize = 40;
 const PERCENTILES: [f64; 5] = [50.0, 95.0, 99.0, 99.9, 99.99];
 
 /// What a workload asks for, in a few lines.
 pub(crate) fn describe(load: &Load) -> String {
+    match load.rate {
+        Some(rate) => describe_at(load, &format!("{} records/s", Thousands(rate))),
+        None => describe_at(load, "the highest rate that holds"),
+    }
+}
+
+pub(super) fn describe_at(load: &Load, rate: &str) -> String {
     let keys = match load.key_distributor {
         KeyDistributor::NoKey => "no keys",
         KeyDistributor::KeyRoundRobin => "keys in turn",
         KeyDistributor::RandomNano => "random keys",
     };
-    let rate = load.rate.map_or_else(
-        || "the highest rate that holds".to_owned(),
-        |rate| format!("{} records/s", Thousands(rate)),
-    );
     let read_per_s =
         load.rate.unwrap_or(0) as f64 * (load.message_bytes * load.subscriptions_per_topic) as f64;
     let backlog = match load.backlog_bytes {
@@ -64,8 +70,10 @@ pub(super) fn write(report: &Report, results: &Results, out: &mut String) -> fmt
         ByteSize(results.batch_bytes),
         results.linger_ms
     )?;
+    write_clients(report, "", out)?;
     write_throughput(report, results, out)?;
     write_latency(report, results, out)?;
+    write_latency_over_time(report, out)?;
     writeln!(out)?;
     write_backlog(results, out)?;
     if let Some(rate) = results.highest_rate {
@@ -75,7 +83,7 @@ pub(super) fn write(report: &Report, results: &Results, out: &mut String) -> fmt
             Thousands(rate)
         )?;
     }
-    write_verdict(results, out)?;
+    write_counts(results, out)?;
     write_remarks(report, out)
 }
 
@@ -93,7 +101,7 @@ fn write_throughput(report: &Report, results: &Results, out: &mut String) -> fmt
             },
             row.mb_per_s,
             Thousands::of(row.records_per_s),
-            row.timeline_mb_per_s.sparkline(40)
+            row.timeline_mb_per_s.sparkline(SPARKLINE)
         )?;
         end_line(out);
     }
@@ -136,6 +144,29 @@ fn write_latency(report: &Report, results: &Results, out: &mut String) -> fmt::R
     Ok(())
 }
 
+fn write_latency_over_time(report: &Report, out: &mut String) -> fmt::Result {
+    let title = format!("p99 of every {} s", report.timeline_step_s);
+    writeln!(out, "\n{title:<28}{:>11}{:>11}", "median", "worst")?;
+    for row in &report.latency {
+        let (steps, _) = report.latency_over_time(row).unwrap_or_default();
+        let with_records = steps.iter().filter(|it| it.count > 0);
+        let p99s = Timeline(steps.iter().map(|it| it.p99_us).collect());
+        let tail = |us| bracketed(Micros(us), report.tails_are_void());
+        writeln!(
+            out,
+            "  {:<26}{:>11}{:>11}   {}",
+            match row.until {
+                Until::Acknowledged => "due to acknowledged",
+                Until::Consumed => "due to consumed",
+            },
+            tail(median(with_records.map(|it| it.p99_us).collect())),
+            tail(p99s.range().unwrap_or_default().1),
+            p99s.peaks(SPARKLINE).sparkline(SPARKLINE)
+        )?;
+    }
+    Ok(())
+}
+
 fn write_backlog(results: &Results, out: &mut String) -> fmt::Result {
     let Some(Backlog {
         built_in_s,
@@ -151,10 +182,7 @@ fn write_backlog(results: &Results, out: &mut String) -> fmt::Result {
     }
 }
 
-fn write_verdict(results: &Results, out: &mut String) -> fmt::Result {
-    if let Some(fault) = results.fault() {
-        return writeln!(out, "FAILED: {fault}.");
-    }
+fn write_counts(results: &Results, out: &mut String) -> fmt::Result {
     let traffic = &results.traffic;
     write!(
         out,
@@ -165,7 +193,8 @@ fn write_verdict(results: &Results, out: &mut String) -> fmt::Result {
     if let Some(appended) = results.appended {
         write!(out, "; the partitions have {}", Thousands(appended))?;
     }
-    match results.verdict().map(|it| it.duplicated) {
+    let intact = results.verdict().filter(|_| results.fault().is_none());
+    match intact.map(|it| it.duplicated) {
         None => writeln!(out, "."),
         Some(0) => writeln!(out, ", and each subscription read all of them."),
         Some(twice) => writeln!(

@@ -8,11 +8,11 @@ use corelog_testbed::latency::Micros;
 use corelog_testbed::quantity::{ByteSize, Thousands};
 
 use super::{
-    bracketed, brokers, counted, end_line, percent, write_machine, write_remarks, write_verdict,
+    bracketed, brokers, counted, end_line, percent, write_clients, write_counts, write_machine,
+    write_remarks, write_wrapped,
 };
 use crate::results::{Activity, Limit, Report, RowName, Throughput};
 
-const COLUMNS: usize = 100;
 const NAME_WIDTH: usize = 40;
 
 pub(super) fn write(report: &Report, out: &mut String) -> fmt::Result {
@@ -29,15 +29,16 @@ pub(super) fn write(report: &Report, out: &mut String) -> fmt::Result {
             settings.compression
         )?;
     }
+    write_clients(report, "", out)?;
     write_throughput(report, out)?;
     write_latency(report, out)?;
     if let Some(sentence) = limit_sentence(report) {
         writeln!(out, "\nWhat is the limit?")?;
-        write_wrapped(&sentence, out)?;
+        write_wrapped(&sentence, "  ", "  ", out)?;
     }
     writeln!(out)?;
     if report.verdict.sent > 0 {
-        write_verdict(report, out)?;
+        write_counts(report, out)?;
     }
     write_remarks(report, out)?;
     writeln!(
@@ -188,6 +189,10 @@ fn cause(limit: Limit) -> String {
                 percent(busy)
             )
         }
+        Limit::CpuQuota { throttled } => format!(
+            "this tool's CPU quota (used up in {} of the periods), so the broker may take more",
+            percent(throttled)
+        ),
         Limit::Waiting => {
             "the wait for the disk to finish each write, as no core is saturated and \
                            bandwidth is left (more --producers may get more)"
@@ -199,16 +204,4 @@ fn cause(limit: Limit) -> String {
             "the brokers or the network, as this tool has CPU time left".to_owned()
         }
     }
-}
-
-fn write_wrapped(text: &str, out: &mut String) -> fmt::Result {
-    let mut line = String::from(" ");
-    for word in text.split(' ') {
-        if line.chars().count() + word.chars().count() >= COLUMNS {
-            writeln!(out, "{line}")?;
-            line.truncate(1);
-        }
-        write!(line, " {word}")?;
-    }
-    writeln!(out, "{line}")
 }

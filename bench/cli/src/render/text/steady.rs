@@ -44,11 +44,7 @@ pub(super) fn write(loads: &[Steady], tails_are_void: bool, out: &mut String) ->
     )?;
     for (name, row) in loads.iter().flat_map(rows) {
         let slow = format!("{} of {}", row.slow_seconds, row.seconds.len());
-        // Each block shows its worst second, which a mean would hide.
-        let each = row.seconds.len().div_ceil(SPARKLINE).max(1);
-        let blocks = row.seconds.chunks(each);
-        let worst = blocks.map(|block| block.iter().map(|it| it.p99_us).fold(0.0, f64::max));
-        let p99s = Timeline(worst.collect());
+        let p99s = Timeline(row.seconds.iter().map(|it| it.p99_us).collect()).peaks(SPARKLINE);
         write!(
             out,
             "  {name:<width$}{:>11}{:>11}{:>6} s{slow:>13}{:>15}   {}",

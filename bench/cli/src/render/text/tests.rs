@@ -62,6 +62,7 @@ pub(in crate::render) fn report() -> Report {
             compression: "none".into(),
             layout: "broker on core 0, clients on core 1".into(),
         },
+        clients: Vec::new(),
         replication: None,
         workloads: Vec::new(),
         ceilings: Some(Ceilings {
@@ -112,6 +113,7 @@ pub(in crate::render) fn report() -> Report {
             rate: None,
             measured_s: None,
             sent: 1.0,
+            lag_s: None,
             measured: latency(400.0),
             ceiling: Some(LatencyCeiling::new(
                 "round trip + synced write",
@@ -138,6 +140,8 @@ pub(in crate::render) fn report() -> Report {
         steal: 0.0,
         others: 0.0,
         others_before: None,
+        throttled: 0.0,
+        thresholds: Vec::new(),
         elapsed_s: 30.2,
         interrupted: false,
         recordings: Vec::new(),
@@ -227,7 +231,8 @@ Broker's CPU time for a GB         user      kernel   beside                    
 ";
     assert!(text.contains(expected), "{text}");
     let json: serde_json::Value =
-        serde_json::from_str(&report().to_json().unwrap_or_default()).unwrap_or_default();
+        serde_json::from_str(&serde_json::to_string(&report().json()).unwrap_or_default())
+            .unwrap_or_default();
     let cpu = &json["throughput"][0]["cpu_per_gb"];
     assert_eq!(cpu["broker"]["user_s"], 0.31);
     assert_eq!(cpu["ceiling"]["kernel_s"], 0.39);
@@ -284,7 +289,7 @@ fn tails_of_a_disturbed_run_are_in_brackets() {
 #[test]
 fn a_report_is_read_from_its_json() {
     let written = report();
-    let json = written.to_json().expect("a report has a JSON form");
+    let json = serde_json::to_string(&written.json()).expect("a report has a JSON form");
     let read: Report = serde_json::from_str(&json).expect("it is read again");
     assert_eq!(read.to_text(), written.to_text());
 }
@@ -335,7 +340,7 @@ fn brokers_and_replicas_are_counted_in_the_head() {
         factor: 2,
     });
     let text = report.to_text();
-    assert_eq!(text.lines().nth(2), Some("3 brokers, replication factor 2"));
+    assert_eq!(text.lines().nth(3), Some("3 brokers, replication factor 2"));
 }
 
 #[test]
@@ -377,7 +382,7 @@ fn beside_external_brokers_only_the_load_before_the_run_is_warned_of() {
     report.others_before = Some(0.3);
     let text = report.to_text();
     assert!(
-        text.starts_with("Warning: other processes took 30 %"),
+        text.starts_with("Verdict: valid\nWarning: other processes took 30 %"),
         "{text}"
     );
 }
@@ -389,8 +394,11 @@ fn a_lost_record_and_a_disturbed_run_are_reported() {
     report.steal = 0.2;
     report.others = 0.3;
     let text = report.to_text();
-    assert!(text.contains("FAILED: 1,234,567 records sent"), "{text}");
-    let top: Vec<_> = text.lines().take(2).collect();
+    assert!(
+        text.starts_with("Verdict: FAILED\n  1,234,567 records sent"),
+        "{text}"
+    );
+    let top: Vec<_> = text.lines().skip(3).take(2).collect();
     assert!(
         top[0].contains("gave 20 % of this machine's CPU time"),
         "{text}"
@@ -404,7 +412,8 @@ fn a_lost_record_and_a_disturbed_run_are_reported() {
 #[test]
 fn json_carries_the_same_figures() {
     let json: serde_json::Value =
-        serde_json::from_str(&report().to_json().unwrap_or_default()).unwrap_or_default();
+        serde_json::from_str(&serde_json::to_string(&report().json()).unwrap_or_default())
+            .unwrap_or_default();
     assert_eq!(json["throughput"][0]["ceiling"]["share"], 0.75);
     assert_eq!(json["latency"][0]["p50_us"], 400.0);
     let ceiling = |name: &str| json["latency"][0]["ceiling"][name].as_f64();
@@ -428,14 +437,18 @@ Consumer group                     MB/s   records/s   beside                    
   delivered twice                    17   of 54,321 records
 ";
     assert!(text.contains(expected), "{text}");
-    assert!(!text.contains("FAILED") && report.is_good(), "{text}");
+    assert!(!text.contains("FAILED") && !report.has_failed(), "{text}");
 }
 
 #[test]
 fn what_a_group_could_not_measure_is_left_out() {
     let mut report = report();
     assert!(!report.to_text().contains("group"));
-    assert!(!report.to_json().unwrap_or_default().contains("group"));
+    assert!(
+        !serde_json::to_string(&report.json())
+            .unwrap_or_default()
+            .contains("group")
+    );
     let mut group = group();
     group.rebalance = None;
     report.group = Some(group);
@@ -451,9 +464,9 @@ fn a_record_that_the_group_did_not_get_fails_the_run() {
     group.verdict.read_back -= 1;
     report.group = Some(group);
     let text = report.to_text();
-    let message = "FAILED: of 2,000,000 records for the group 2,000,000 were acknowledged, 1,999,999 came whole";
+    let message = "FAILED\n  consumer group: 2,000,000 records sent, 2,000,000 acknowledged, 1,999,999 read back";
     assert!(text.contains(message), "{text}");
-    assert!(!report.is_good());
+    assert!(report.has_failed());
 }
 
 #[test]
@@ -461,7 +474,8 @@ fn json_carries_the_groups_figures() {
     let mut report = report();
     report.group = Some(group());
     let json: serde_json::Value =
-        serde_json::from_str(&report.to_json().unwrap_or_default()).unwrap_or_default();
+        serde_json::from_str(&serde_json::to_string(&report.json()).unwrap_or_default())
+            .unwrap_or_default();
     let group = &json["group"];
     assert_eq!(group["throughput"]["ceiling"]["share"], 0.9);
     assert_eq!(group["rebalance"]["joining_us"], 12_300.0);

@@ -2,11 +2,10 @@
 //!
 //! | file | holds |
 //! |---|---|
-//! | `supervisor`, `disk_guard` | start and end the load |
+//! | `supervisor` | starts and ends the load |
 //! | `schedule` | share 1's decisions: the rate, the backlog and the end |
 //! | `shares` | the topic through which the shares exchange their status |
 
-mod disk_guard;
 mod schedule;
 mod shares;
 mod supervisor;
@@ -20,13 +19,14 @@ use corelog_bench_load::openmessaging::controls::Controls;
 use corelog_bench_load::servers::Servers;
 use corelog_bench_load::workload::clients;
 use corelog_bench_load::workload::session::Session;
-use corelog_protocol::Durability;
+use corelog_protocol::{Compression, Durability};
 use corelog_testbed::interrupt;
 use corelog_testbed::quantity::Thousands;
 use corelog_testbed::scratch::{Scratch, free_space};
 use jiff::Timestamp;
 
 use super::observation::{self, Observation};
+use super::setup::warn_once;
 use crate::plan::openmessaging::OpenMessagingPlan;
 use crate::results::Report;
 use crate::results::openmessaging::{Results, Traffic};
@@ -75,16 +75,26 @@ pub(super) fn run(
         let retained = free_space(scratch.path())? as f64 * RETAINED;
         session.set_retention(Some(retained as usize / load.partitions()));
     }
+    let mut notes = session.notes_on_settings();
+    if plan.base.compression != Compression::None && plan.payloads.repeat_within(plan.batch_size.0)
+    {
+        let note = "The file's payloads repeat within a full batch, so they compress better than distinct records would.";
+        notes.push(note.to_owned());
+    }
+    warn_once(&notes);
     interrupt::extend_grace(CLEANING_UP);
     let observation = Observation::begin(&plan.base);
     let run = Run::new(plan, session)?;
     let runtime = clients::runtime()?;
     let results = runtime
         .block_on(run.prepare())
+        .and_then(|()| runtime.block_on(run.durability()))
         .and_then(|it| run.measure(&runtime, it));
     runtime.block_on(run.clean_up());
     let mut report = observation.end(observation::settings(&plan.base), scratch);
     report.replication = run.session.replication();
+    report.clients = vec![run.session.client_description()];
+    report.notes = notes;
 
     Ok(report.with_openmessaging(results?))
 }
@@ -99,6 +109,7 @@ impl<'a> Run<'a> {
                     plan.base.compression,
                     plan.batch_size,
                     plan.linger_ms,
+                    &plan.base.client_settings,
                 );
                 let load = serde_json::to_string(&plan.load)?;
                 let settings =
@@ -133,19 +144,15 @@ impl<'a> Run<'a> {
         format!("{}-shares", self.id)
     }
 
-    /// Share 1 creates the topics, and the others wait for them. Returns their durability.
-    async fn prepare(&self) -> Result<Durability> {
+    /// Share 1 creates the topics, and the others wait for them.
+    async fn prepare(&self) -> Result<()> {
         let (plan, session) = (self.plan, &self.session);
         // The first request, which fails quickly if the brokers are not there.
         session.existing_topic().await?;
-        let durability = match plan.durability {
-            Some(durability) => durability,
-            None => session.default_durability().await?,
-        };
         if !self.is_first_share() {
-            self.wait_for_topics().await?;
-            return Ok(durability);
+            return self.wait_for_topics().await;
         }
+        let durability = plan.durability;
         let (first, others) = self.topics.split_at(1);
         let partitions = plan.load.partitions_per_topic;
         ensure!(
@@ -165,7 +172,14 @@ impl<'a> Run<'a> {
                 .await?;
         }
         ensure!(!interrupt::requested(), "interrupted");
-        Ok(durability)
+        Ok(())
+    }
+
+    async fn durability(&self) -> Result<Durability> {
+        match self.plan.durability {
+            Some(durability) => Ok(durability),
+            None => self.session.durability_of(&self.topics[0]).await,
+        }
     }
 
     /// Does nothing in a share that created nothing.

@@ -171,6 +171,7 @@ mod tests {
             backlog_bytes,
             backlog_drain_ratio: 1.0,
             warm_up_ms: 10_000,
+            sample_ms: None,
             duration_ms: 60_000,
         }
     }

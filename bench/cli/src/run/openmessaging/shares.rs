@@ -9,8 +9,10 @@ use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use corelog_bench_load::client::settings::ClientSettings;
 use corelog_bench_load::client::{Receiver, Sender};
 use corelog_bench_load::openmessaging::controls::{Counts, Directive};
+use corelog_bench_load::workload::session::Session;
 use corelog_client::{Offset, PartitionIndex, TopicPartition};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -69,7 +71,11 @@ pub(super) struct Shares {
 impl Shares {
     pub(super) async fn connect(run: &Run<'_>) -> Result<Self> {
         let (share, topic) = (run.plan.share, run.status_topic());
-        let mut receiver = run.session.receiver().await?;
+        // The user's settings are for the load alone.
+        let mut options = run.plan.base.session_options();
+        options.settings = ClientSettings::default();
+        let session = Session::new(options, run.session.servers().clone());
+        let mut receiver = session.receiver().await?;
         let partition = TopicPartition::new(topic.as_str(), PartitionIndex::new(0));
         receiver.start_at(&[(partition, Offset::new(0))]).await?;
         let others = (1..=share.of).filter(|it| *it != share.number);
@@ -82,7 +88,7 @@ impl Shares {
         Ok(Self {
             own: share.number,
             topic,
-            sender: run.session.sender(16 << 10, 0, &UNCOUNTED).await?,
+            sender: session.sender(16 << 10, 0, &UNCOUNTED).await?,
             receiver,
             peers: peers.collect(),
             window_start: Instant::now(),

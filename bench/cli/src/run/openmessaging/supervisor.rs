@@ -12,7 +12,6 @@ use corelog_testbed::progress::Progress;
 use jiff::Timestamp;
 
 use super::Run;
-use super::disk_guard::DiskGuard;
 use super::schedule::{Schedule, first_directive};
 use super::shares::{Peer, Phase, Shares, Status};
 use crate::results::openmessaging::Clocks;
@@ -27,7 +26,6 @@ pub(super) struct Supervisor<'a> {
     run: &'a Run<'a>,
     /// `None` with a single share.
     shares: Option<Shares>,
-    disk_guard: Option<DiskGuard>,
     pub(super) schedule: Schedule<'a>,
     directive: Directive,
     /// Of all shares, and when they last changed.
@@ -44,7 +42,6 @@ impl<'a> Supervisor<'a> {
         Ok(Self {
             run,
             shares,
-            disk_guard: DiskGuard::new(run).await?,
             schedule: Schedule::new(&run.plan.load),
             directive: first_directive(&run.plan.load),
             counts: Counts::default(),
@@ -60,9 +57,6 @@ impl<'a> Supervisor<'a> {
         while !interrupt::requested() {
             self.exchange().await?;
             self.check()?;
-            if let Some(guard) = &mut self.disk_guard {
-                guard.check(self.run, self.counts.acknowledged).await?;
-            }
             match controls
                 .start
                 .get()
@@ -80,7 +74,7 @@ impl<'a> Supervisor<'a> {
                 progress.step(step, planned);
             }
         }
-        Ok(false)
+        interrupt::failure().map_or(Ok(false), |reason| bail!(reason))
     }
 
     /// Tells the other shares how this one has ended. Share 1 waits for theirs, because it deletes

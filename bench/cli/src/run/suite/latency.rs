@@ -1,7 +1,7 @@
 //! Measures latency at each durability, from a record's due time until it is consumed or
 //! acknowledged.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use corelog_bench_load::workload::consume::OffsetRange;
@@ -25,6 +25,8 @@ pub(super) struct LatencyResult {
     /// Records sent. Like `due`, this includes the warm-up.
     pub(super) records: u64,
     pub(super) due: u64,
+    /// See [`Latency::lag_s`].
+    lag: Duration,
     pub(super) latencies: Latencies,
     /// Includes the warm-up.
     pub(super) broker_cpu: CpuTime,
@@ -68,6 +70,7 @@ impl Suite<'_> {
             rate: self.plan.rate,
             measured_s: Some(self.plan.times.measured().as_secs_f64()),
             sent: sent.min(1.0),
+            lag_s: Some(exchanged.lag.as_secs_f64()),
             measured,
             ceiling: None,
             distribution,
@@ -113,7 +116,7 @@ impl Suite<'_> {
             until: self.plan.until,
             steady,
         };
-        let (outcomes, observed) = self.watched_from_start(self.plan.producers, |line| {
+        let ((outcomes, lag), observed) = self.watched_from_start(self.plan.producers, |line| {
             exchange.run(&self.session, line, &self.progress)
         })?;
         let mut caught_up = Vec::new();
@@ -146,9 +149,11 @@ impl Suite<'_> {
         let verdict = tracker.account(&sent, acknowledged);
         self.verdict
             .add(verdict.with_context(|| format!("latency, {what}"))?);
+        let linger = Duration::from_millis(self.plan.linger_ms.unwrap_or(0).into());
         Ok(Some(LatencyResult {
             records: sent.iter().sum(),
             due,
+            lag: lag.saturating_sub(linger),
             latencies,
             broker_cpu: observed.broker_cpu,
             caught_up: Slice::of_consumers(&caught_up, observed),

@@ -67,6 +67,7 @@ impl Suite<'_> {
             rate: None,
             measured_s: throughput.measured_s,
             sent: 1.0,
+            lag_s: None,
             measured: latencies.summary(),
             ceiling: None,
             distribution: latencies.distribution(),

@@ -20,7 +20,7 @@ mod workloads;
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use corelog_bench_load::ceilings::Served;
 use corelog_bench_load::ceilings::disk::ZeroFilled;
 use corelog_bench_load::disk_flushes::DiskFlushes;
@@ -30,6 +30,7 @@ use corelog_bench_load::workload::session::{Durabilities, Session, Topic};
 use corelog_bench_load::workload::tail::Readers;
 use corelog_collections::DynSort;
 use corelog_protocol::Durability;
+use corelog_testbed::interrupt;
 use corelog_testbed::latency::Latencies;
 use corelog_testbed::progress::Progress;
 use corelog_testbed::scratch::Scratch;
@@ -40,6 +41,7 @@ use crate::results::{
     Verdict,
 };
 use crate::run::observation::{self, Observation};
+use crate::run::setup::warn_once;
 use slice::Slice;
 
 /// One run against one cluster.
@@ -101,12 +103,14 @@ impl<'a> Suite<'a> {
     pub(crate) fn run(mut self) -> Result<Report> {
         let observation = Observation::begin(self.plan);
         let figures = self.measure();
-        if figures.is_err() {
+        let figures = interrupt::failure().map_or(figures, |reason| Err(anyhow!(reason)));
+        if figures.is_err() || interrupt::requested() {
             let session = &self.session;
             clients::runtime()?.block_on(session.delete_leftover_topics());
         }
         let figures = figures?;
         Ok(Report {
+            clients: vec![self.session.client_description()],
             replication: self.session.replication(),
             workloads: self.plan.workloads.iter().map(|it| self.ran(it)).collect(),
             sustained: figures.sustained,
@@ -125,7 +129,11 @@ impl<'a> Suite<'a> {
     }
 
     fn measure(&mut self) -> Result<Measurements> {
-        let mut figures = Measurements::default();
+        let mut figures = Measurements {
+            notes: self.session.notes_on_settings(),
+            ..Measurements::default()
+        };
+        warn_once(&figures.notes);
         let possible = self.all_possible(&mut figures)?;
         if self.plan.is_short {
             self.measure_short(&possible, &mut figures)?;

@@ -7,9 +7,11 @@ use corelog_collections::DynSort;
 use corelog_protocol::Durability;
 use corelog_testbed::interrupt;
 use corelog_testbed::quantity::Thousands;
+use corelog_testbed::throttling::Throttling;
 
 use super::{Measurements, Suite};
 use crate::plan::{LARGE_BATCH, Part, Slice};
+use crate::results::outcome::THROTTLED;
 use crate::results::{Busy, Limit, Throughput};
 
 /// The share from which a core or the disk counts as saturated.
@@ -23,7 +25,7 @@ impl Suite<'_> {
         figures: &mut Measurements,
     ) -> Result<()> {
         let (whole, session) = (self.plan, &self.session);
-        let default = clients::run_one(&whole.cores, || session.default_durability())?;
+        let default = clients::run_one(&whole.cores, || session.unconfigured_durability())?;
         let loads = whole.workloads.iter().zip(possible);
         let loads = loads.flat_map(|(load, parts)| parts.iter().map(move |it| (&load.plan, it)));
         let mut loads = Vec::from_iter(loads);
@@ -35,9 +37,11 @@ impl Suite<'_> {
             let mut part = part.clone();
             part.slice.records = self.records_that_fit()?;
             let part = &part;
+            let throttling = Throttling::now();
             let Some(mut run) = self.run_at_full_speed(part)? else {
                 break;
             };
+            let throttled = throttling.share_since();
             // Right after the large batches, because the speed of a shared disk drifts.
             if !plan.has_keys {
                 bare_loop = self.short_bare_loop(part)?;
@@ -49,6 +53,7 @@ impl Suite<'_> {
             counted += run.records;
             run.figure.compare_with_bare_loop(bare_loop.as_slice());
             run.figure.limit = Some(match plan.brokers {
+                _ if throttled >= THROTTLED => Limit::CpuQuota { throttled },
                 None => embedded_limit(&run.figure, (!plan.cores.shared).then_some(run.busiest)),
                 Some(_) if run.clients_busy >= SATURATED => Limit::ClientCpu {
                     busy: run.clients_busy.min(1.0),

@@ -9,7 +9,7 @@ use corelog_client::{Admin, ClientConfig, NewTopic};
 use corelog_testbed::replication::Replication;
 use corelog_testbed::scratch::Scratch;
 use corelog_testbed::security::client_config;
-use corelog_testbed::topics;
+use corelog_testbed::{leftovers, topics};
 use tokio::runtime::Runtime;
 
 use super::Plan;
@@ -102,6 +102,9 @@ impl<'a> Bench<'a> {
         let created = self.runtime.block_on(topics::create(&self.admin, &topic));
         created.context("cannot create a topic")?;
         self.topic = Some((name.clone(), 0));
+        if let Some(brokers) = &self.plan.brokers {
+            leftovers::add(brokers, &name);
+        }
         if self.replication.is_none() {
             // If the broker asked does not know this topic yet, the next one is counted.
             self.replication = self
@@ -117,6 +120,9 @@ impl<'a> Bench<'a> {
         if let Some((name, _)) = self.topic.take() {
             let deleted = self.runtime.block_on(topics::delete(&self.admin, &name));
             deleted.context("cannot delete a topic")?;
+            if let Some(brokers) = &self.plan.brokers {
+                leftovers::remove(brokers, &name);
+            }
         }
         Ok(())
     }

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use corelog_bench_load::servers::Servers;
-use corelog_bench_load::transactions::{Side, Work};
+use corelog_bench_load::transactions::{Side, Work, client_description};
 use corelog_embedded::{Embedded, Options};
 use corelog_protocol::Durability;
 use corelog_testbed::cores::{CoreLayout, pin_this_thread};
@@ -165,6 +165,7 @@ fn measure(plan: &Plan, servers: &str, scratch: Option<&Scratch>) -> Result<Repo
             Some(brokers) => format!("brokers {brokers}"),
             None => plan.cores.to_string(),
         },
+        clients: vec![client_description()],
         replication: bench.replication,
         durability: plan.durability.to_string(),
         slice_s: plan.slice.as_secs_f64(),

@@ -2,18 +2,20 @@
 
 use std::fmt;
 
+use corelog_bench_load::client::ClientDescription;
 use corelog_testbed::machine::{Machine, busy_warnings};
 use corelog_testbed::quantity::Thousands;
 use corelog_testbed::replication::Replication;
 use serde::Serialize;
 
-use crate::results::median;
+use crate::results::{clients, median};
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
     pub(super) version: &'static str,
     pub(super) machine: Machine,
     pub(super) layout: String,
+    pub(super) clients: Vec<ClientDescription>,
     pub(super) replication: Option<Replication>,
     pub(super) durability: String,
     pub(super) slice_s: f64,
@@ -128,6 +130,7 @@ impl fmt::Display for Report {
         if let Some(replication) = self.replication {
             writeln!(out, "{replication}")?;
         }
+        writeln!(out, "{}", clients::lines(&self.clients).join("\n"))?;
         writeln!(
             out,
             "Medians of slices of {:.2} s, {} of each side in turn; the ratio with its lowest and highest\n",

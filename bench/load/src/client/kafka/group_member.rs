@@ -8,20 +8,21 @@ use rdkafka::Message;
 use rdkafka::consumer::{Consumer, StreamConsumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
-use super::{POLL_RECORDS, config};
-use crate::client::group_member::MAX_POLL_INTERVAL_MS;
+use super::{POLL_RECORDS, config_with};
+use crate::client::settings::Properties;
 
 pub(crate) struct KafkaGroupMember(StreamConsumer);
 
 impl KafkaGroupMember {
-    pub(crate) fn new(servers: &str, group: &str, topic: &str) -> Result<Self> {
-        let consumer: StreamConsumer = config(servers)
+    pub(crate) fn new(
+        servers: &str,
+        settings: &Properties,
+        group: &str,
+        topic: &str,
+    ) -> Result<Self> {
+        let consumer: StreamConsumer = config_with(servers, settings)
             .set("group.id", group)
             .set("auto.offset.reset", "earliest")
-            .set("max.poll.interval.ms", MAX_POLL_INTERVAL_MS.to_string())
-            .set("check.crcs", "true")
-            // By default, a full queue stops fetching for a second.
-            .set("fetch.queue.backoff.ms", "1")
             .create()
             .context("cannot start a member of a group")?;
         consumer.subscribe(&[topic]).context("cannot subscribe")?;

@@ -12,10 +12,10 @@ use corelog_protocol::kafka::{KafkaMessage, RequestHeader, Writer};
 const DESCRIBE_LOG_DIRS: i16 = 35;
 /// The first with `usable_bytes` (KIP-827).
 const VERSION: i16 = 4;
-const TIMEOUT: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(2);
 const LARGEST_RESPONSE: u32 = 1 << 20;
 
-/// `None` if the broker does not tell.
+/// Of its fullest log directory. `None` if the broker does not tell.
 pub(super) fn usable_bytes(host: &str, port: u16) -> Option<u64> {
     let mut writer = Writer::frame();
     let header = RequestHeader {
@@ -46,5 +46,5 @@ pub(super) fn usable_bytes(host: &str, port: u16) -> Option<u64> {
     let response = DescribeLogDirsResponse::decode(frame.get(5..)?, VERSION).ok()?;
     let dirs = response.results.iter();
     dirs.filter_map(|it| u64::try_from(it.usable_bytes).ok())
-        .reduce(u64::saturating_add)
+        .min()
 }

@@ -1,9 +1,8 @@
 //! The TLS and SASL settings of librdkafka's clients.
 
-use std::path::Path;
 use std::sync::OnceLock;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use corelog_client::ClientConfig;
 
 use crate::servers::Servers;
@@ -11,16 +10,14 @@ use crate::servers::Servers;
 /// With the brokers that they are for, which exclude the embedded one.
 static SETTINGS: OnceLock<(Vec<Servers>, ClientConfig)> = OnceLock::new();
 
-pub(crate) fn init(servers: &[Servers], path: &Path) -> Result<()> {
-    let config = ClientConfig::connections_from_file(path)?.security_for_librdkafka();
-    let config = config.with_context(|| path.display().to_string())?;
+pub(crate) fn init(servers: &[Servers], connections: &ClientConfig) -> Result<()> {
+    let config = connections.security_for_librdkafka()?;
     let needs_openssl = config.iter().any(|(name, value)| {
         name.starts_with("ssl.") || (name == "sasl.mechanism" && value != "PLAIN")
     });
     ensure!(
         cfg!(feature = "kafka-tls") || !needs_openssl,
-        "{}: for TLS or SCRAM with kafka://, build corelog-bench with `--features kafka-tls`",
-        path.display()
+        "for TLS or SCRAM with kafka://, build corelog-bench with `--features kafka-tls`"
     );
     SETTINGS.get_or_init(|| (servers.to_vec(), config));
     Ok(())

@@ -9,7 +9,7 @@ use rdkafka::producer::{BaseRecord, DeliveryResult, Producer, ProducerContext};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
 use super::polled_producer::PolledProducer;
-use super::{RESPONSE_TIMEOUT, SenderOptions, producer_config};
+use super::{RESPONSE_TIMEOUT, SenderOptions, config_with};
 
 /// A record's sequence, and when its acknowledgement arrived.
 type Report = KafkaResult<(u64, Instant)>;
@@ -40,7 +40,8 @@ pub(crate) struct KafkaTimedProducer {
 impl KafkaTimedProducer {
     pub(crate) fn new(servers: &str, options: &SenderOptions, topic: &str) -> Result<Self> {
         let (reporter, reports) = mpsc::unbounded_channel();
-        let producer = producer_config(servers, options).create_with_context(Reporter(reporter));
+        let producer =
+            config_with(servers, &options.settings).create_with_context(Reporter(reporter));
         let producer = PolledProducer::new(
             producer.context("cannot start a producer")?,
             options.producers,
