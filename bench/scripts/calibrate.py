@@ -1,0 +1,209 @@
+#!/usr/bin/env python3
+# mypy: allow-untyped-calls
+"""Checks on Apache Kafka that corelog-bench measures what kafka-producer-perf-test measures.
+
+    cargo build --release --package corelog-bench --features kafka-zstd
+    bench/scripts/calibrate.py KAFKA_JARS [--delay-ms 30] [--keys random] [--compression zstd]
+
+Both tools send random letters to 100 partitions with the same settings: with keys and without, near and 30 ms away,
+with zstd and without. A fixed rate gives the median latency, and full speed the throughput and the stored bytes.
+The check fails if our median or throughput is more than a fifth worse, or the stored bytes differ by more than a tenth.
+It needs two idle cores, 10 GB and about 20 minutes.
+"""
+
+import argparse
+import json
+import re
+import socket
+import statistics
+import struct
+import sys
+import tempfile
+from collections.abc import Iterator
+from itertools import product
+from pathlib import Path
+from subprocess import PIPE
+from typing import NamedTuple
+
+import distant_link
+from clusters import ask
+from launcher import START, Failed, Process, end_by_signals, run, until
+from markdown_tables import table
+from peers import CLIENT_CORE, PEERS, ROOT, serving
+from samples import Json
+
+PARTITIONS, RECORD_BYTES, KEYS = 100, 1000, 10_000
+# The defaults of corelog-bench for a workload file.
+PRODUCER = ("acks=all", "batch.size=131072", "linger.ms=1")
+# Records a second that no single producer reaches.
+UNREACHABLE_RATE = 10_000_000
+MOST_WORSE, MOST_BYTES_APART = 0.2, 0.1
+# Kafka's tool prints its percentiles in whole milliseconds.
+ROUNDING_MS = 0.5
+DELETE_TOPICS, JAVA_TOPIC = 20, "perf-test"
+# Of a batch's header: the length of what follows that field, and the number of records.
+BATCH_HEADER, BEFORE_LENGTH = struct.Struct(">8xi45xi"), 12
+
+
+class Case(NamedTuple):
+    keys: str
+    compression: str
+
+    def properties(self) -> list[str]:
+        return [*PRODUCER, f"compression.type={self.compression}"]
+
+
+class Figures(NamedTuple):
+    median_ms: float
+    records_per_s: float
+    stored_bytes: float
+
+
+class Kafka(NamedTuple):
+    """A running broker, and the two tools on it."""
+
+    options: argparse.Namespace
+    port: int
+    folder: Path
+
+    def with_our_tool(self, case: Case) -> Figures:
+        median_ms = self.bench(case, self.options.rate)["aggregatedPublishLatency50pct"]
+        self.stored_bytes()
+        rate = statistics.mean(self.bench(case, UNREACHABLE_RATE)["publishRate"])
+        return Figures(median_ms, rate, self.stored_bytes())
+
+    def bench(self, case: Case, rate: int) -> Json:
+        options, workload, result = self.options, self.folder / "workload.yaml", self.folder / "result.json"
+        keys = {
+            "topics": 1,
+            "partitionsPerTopic": PARTITIONS,
+            "keyDistributor": "NO_KEY" if case.keys == "none" else "RANDOM_NANO",
+            "messageSize": RECORD_BYTES,
+            "producersPerTopic": 1,
+            "producerRate": rate,
+            "warmupDurationMinutes": options.warm_up / 60,
+            "testDurationMinutes": options.seconds / 60,
+            "sampleRateMillis": 1000,
+        }
+        workload.write_text(json.dumps(keys))
+        command = ["taskset", "-c", CLIENT_CORE, options.binaries / "corelog-bench", f"--workload={workload}"]
+        command += [f"--brokers=kafka://127.0.0.1:{self.port}", f"--openmessaging-output={result}"]
+        command += [f"--producer-property={it}" for it in case.properties()]
+        run(command, START + options.warm_up + options.seconds)
+        figures: Json = json.loads(result.read_text())
+        return figures
+
+    def with_kafkas_tool(self, case: Case) -> Figures:
+        rate, warm_up, seconds = self.options.rate, self.options.warm_up, self.options.seconds
+        records = [f"--num-records={rate * (warm_up + seconds)}", f"--warmup-records={rate * warm_up}"]
+        with self.perf_test(case, f"--throughput={rate}", *records) as tool:
+            median_ms = next_number(tool, r"steady state .* (\d+) ms 50th")
+        self.delete_java_topic()
+        self.stored_bytes()
+        with self.perf_test(case, "--throughput=-1", f"--num-records={10**12}") as tool:
+            rates = [next_number(tool, r"([\d.]+) records/sec") for _ in range(warm_up + seconds)]
+        self.delete_java_topic()
+        return Figures(median_ms, statistics.mean(rates[warm_up:]), self.stored_bytes())
+
+    def perf_test(self, case: Case, *flags: str) -> Process:
+        """Its first record creates the topic."""
+        command = ["taskset", "-c", CLIENT_CORE, "java", "-Xmx512M", "-Duser.language=en"]
+        command += ["-cp", f"{self.options.jars}/*", "org.apache.kafka.tools.ProducerPerformance", *flags]
+        command += [f"--bootstrap-server=127.0.0.1:{self.port}", f"--topic={JAVA_TOPIC}", "--reporting-interval=1000"]
+        command += [f"--record-size={RECORD_BYTES}", f"--key-distribution={case.keys}"]
+        command += [] if case.keys == "none" else [f"--record-key-range={KEYS}"]
+        command += ["--command-property", *case.properties()]
+        return Process(command, self.folder / "perf-test.log", name="kafka-producer-perf-test", stdout=PIPE)
+
+    def delete_java_topic(self) -> None:
+        request = struct.pack(f">ih{len(JAVA_TOPIC)}si", 1, len(JAVA_TOPIC), JAVA_TOPIC.encode(), 30_000)
+        ask(self.port, DELETE_TOPICS, 1, request)
+
+    def stored_bytes(self) -> float:
+        """For a record of the topic that was just deleted. Returns once Kafka has removed its files."""
+
+        def partitions() -> list[Path]:
+            return list(self.folder.glob("logs/*-delete"))
+
+        until("Kafka has marked all partitions for deletion", lambda: len(partitions()) >= PARTITIONS)
+        found = [batch for it in partitions() for segment in it.glob("*.log") for batch in batches(segment)]
+        until("Kafka has removed the partitions", lambda: not partitions())
+        return sum(size for size, _ in found) / sum(records for _, records in found)
+
+
+def next_number(tool: Process, pattern: str) -> float:
+    while not (found := re.search(pattern, tool.read_line())):
+        pass
+    return float(found[1])
+
+
+def batches(segment: Path) -> Iterator[tuple[int, int]]:
+    """The bytes and the records of each."""
+    with segment.open("rb", buffering=0) as file:
+        position = 0
+        while len(header := file.read(BATCH_HEADER.size)) == BATCH_HEADER.size:
+            length, records = BATCH_HEADER.unpack(header)
+            position = file.seek(position + BEFORE_LENGTH + length)
+            yield BEFORE_LENGTH + length, records
+
+
+def compare(kafka: Kafka, case: Case) -> list[str]:
+    """The cells of a row. The last one is empty if the tools agree."""
+    try:
+        ours, theirs = kafka.with_our_tool(case), kafka.with_kafkas_tool(case)
+    except Failed as why:
+        until("Kafka has removed the partitions", lambda: not any(kafka.folder.glob("logs/corelog-bench-*")))
+        return ["", "", "", str(why)]
+    misses = {
+        "median": ours.median_ms > (1 + MOST_WORSE) * (theirs.median_ms + ROUNDING_MS),
+        "throughput": ours.records_per_s < (1 - MOST_WORSE) * theirs.records_per_s,
+        "stored bytes": abs(ours.stored_bytes / theirs.stored_bytes - 1) > MOST_BYTES_APART,
+    }
+    cells = [f"{our:,.1f} against {their:,.0f}" for our, their in zip(ours, theirs, strict=True)]
+    return [*cells, ", ".join(name for name, is_missed in misses.items() if is_missed)]
+
+
+def at_a_distance(options: argparse.Namespace, delay_ms: int) -> Iterator[list[str]]:
+    with tempfile.TemporaryDirectory(dir=options.folder) as name, socket.create_server(("127.0.0.1", 0)) as link:
+        folder = Path(name).resolve()
+        # The files of a deleted topic stay long enough to be measured.
+        settings = [f"log.dirs={folder}/logs", f"num.partitions={PARTITIONS}", "log.segment.delete.delay.ms=8000"]
+        if delay_ms:
+            settings.append(f"advertised.listeners=PLAINTEXT://127.0.0.1:{link.getsockname()[1]}")
+        with serving(PEERS["kafka"], options.jars, "\n".join(settings), folder) as broker:
+            kafka = Kafka(options, int(broker.address.rsplit(":", 1)[1]), folder)
+            distant_link.serve(link, kafka.port, delay_ms / 1000)
+            for _ in range(options.kafka_warm_ups):
+                kafka.with_our_tool(Case("random", "none"))
+            for case in product(options.keys or ("none", "random"), options.compression or ("none", "zstd")):
+                row = [str(delay_ms), *case, *compare(kafka, Case(*case))]
+                print(*row, sep="; ", file=sys.stderr)
+                yield row
+
+
+def main() -> None:
+    end_by_signals()
+    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    add = arguments.add_argument
+    add("jars", type=Path, help="the folder of Kafka's jars, 4.4 or later")
+    add("--delay-ms", type=int, action="append", help="default: 0 and 30")
+    add("--keys", choices=("none", "random"), action="append", help="default: both")
+    add("--compression", action="append", help="default: none and zstd")
+    add("--rate", type=int, default=2000, help="records a second for the median")
+    add("--seconds", type=int, default=10, help="measured of each load")
+    add("--warm-up", type=int, default=10, help="seconds of each load before that")
+    add("--kafka-warm-ups", type=int, default=2, help="pairs of loads that a new broker gets first")
+    add("--folder", type=Path, help="for Kafka's data; default: the system's temporary folder")
+    add("--binaries", type=Path, default=ROOT / "target/release")
+    options = arguments.parse_args()
+    try:
+        rows = [row for delay_ms in options.delay_ms or (0, 30) for row in at_a_distance(options, delay_ms)]
+    except (Failed, OSError) as why:
+        sys.exit(str(why))
+    table(["delay, ms", "keys", "compression", "median, ms", "records/s", "stored bytes a record", "missed"], rows)
+    if any(row[-1] for row in rows):
+        sys.exit("corelog-bench does not measure what kafka-producer-perf-test measures")
+
+
+if __name__ == "__main__":
+    main()
