@@ -13,5 +13,9 @@ def spread(values: Sequence[float], form: str = "{:,.0f}") -> str:
 def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
     """Prints nothing if there are no rows."""
     if rows:
-        lines = ["| " + " | ".join(cell.replace("|", "/") for cell in row) + " |" for row in [head, *rows]]
-        print(lines[0], "|" + "---|" * len(head), *lines[1:], "", sep="\n", flush=True)
+        print(markdown(head, rows), end="\n\n", flush=True)
+
+
+def markdown(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+    lines = ["| " + " | ".join(cell.replace("|", "/") for cell in row) + " |" for row in [head, *rows]]
+    return "\n".join([lines[0], "|" + "---|" * len(head), *lines[1:]])

@@ -1,21 +1,19 @@
 #!/usr/bin/env python3
-"""Measures three Corelog brokers beside one, and beside three of Apache Kafka, and prints tables.
+"""Measures failover and moves on three Corelog brokers, and failover on three of Apache Kafka.
 
     cargo build --release --features corelog-bench/kafka
     bench/scripts/replicated.py [--only corelog] [--rounds 5] [--seconds 3] [--kills 10] [--folder DIR] [--binaries DIR]
 
 Topics have three replicas, of which two must be in sync, and producers wait for all. One cluster runs at a time, on all
-cores of this machine and on the disk of --folder, together with its clients. About an hour and a half for all. Needs Python
-alone, and for Kafka java and mvn.
+cores of this machine and on the disk of --folder, together with its clients.
+Needs Python alone, and for Kafka java and mvn.
 
 The parts, for --only:
-  corelog     one broker, then three: throughput, a lone record, CPU, and how long a leader's end holds producers up
-  librdkafka  the same of three, through their port for Kafka's clients
+  corelog     how long a leader's end holds producers up
+  librdkafka  the same through the port for Kafka's clients
   kafka       the same of three Kafka brokers, with the same client
   copy        how fast a new replica is filled, and what that costs other producers
   many        10,000 partitions: what they cost while idle, and how long their leaders take to move
-  steady      each --load on three brokers, and whether the controller changed; needs neither Kafka nor the feature
-  steady-kafka  the same of three Kafka brokers
 """
 
 import argparse
@@ -29,15 +27,13 @@ import time
 from contextlib import contextmanager
 from pathlib import Path
 
-import long_loads
 from clusters import Corelog, Kafka
 from launcher import Failed, Process, end_by_signals, last_line, run, until
 from markdown_tables import spread, table
 from peers import FLUSH, ROOT, install_kafka
 
-PARTS = ["corelog", "librdkafka", "kafka", "copy", "many", "steady", "steady-kafka"]
+PARTS = ["corelog", "librdkafka", "kafka", "copy", "many"]
 LOADS = {
-    "large": {"kind": "produce", "batch-size": "1MiB", "partitions": 3, "slices": 1, "warm-up": 0.3},
     "lone": {"kind": "commit-latency", "rate": 1000, "warm-up": 1},
     "read": {"kind": "consume", "slices": 1},
 }
@@ -60,31 +56,17 @@ def corelog(options, size):
 
 
 def measure(options, cluster, servers, durability, load, *flags):
-    """The report of one load, with the CPU time of all brokers."""
+    """The report of one load."""
     run(["sync"], FLUSH)
     workload, report = cluster.folder / "workload.toml", cluster.folder / "report.json"
     settings = {"record-size": "1KiB", "duration": options.seconds, **load}
     settings = {key: value for key, value in settings.items() if value is not None}
     workload.write_text("[[workload]]\n" + "".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items()))
-    before = cluster.cpu_seconds()
     command = [options.bench, "--brokers", servers, "--workload", workload, "--format", "json", "--output", report]
     command += [ON_THE_LAST_CORE]
     timeout = 300 + settings.get("warm-up", 0) + 20 * settings.get("duration", options.seconds)
-    with long_loads.sampling(cluster.cpu_seconds, cluster.memory) as samples:
-        run([*command, *(["--durability", durability] if durability else []), *flags], timeout)
-    return {**json.loads(report.read_text()), "cpu_s": cluster.cpu_seconds() - before, "samples": samples}
-
-
-def speed(options, cluster, servers, durability):
-    """The cells of a row. The first round is for warming up."""
-    large, lone = (
-        [measure(options, cluster, servers, durability, LOADS[name]) for _ in range(options.rounds + 1)][1:]
-        for name in ("large", "lone")
-    )
-    yield spread([it["throughput"][0]["mb_per_s"] for it in large])
-    yield from (spread([it["latency"][0][figure] for it in lone]) for figure in ("p50_us", "p99_us"))
-    # Of all records that were written, and read back once.
-    yield spread([it["cpu_s"] / (it["verdict"]["sent"] * 1024 / 1e9) for it in large], "{:.2f}")
+    run([*command, *(["--durability", durability] if durability else []), *flags], timeout)
+    return json.loads(report.read_text())
 
 
 def outage(options, cluster, servers, is_controller, is_silent):
@@ -132,63 +114,21 @@ def outages(options, cluster, servers):
             yield f"not measured: {why}"
 
 
-def compare(options):
-    speeds, returns = [], []
-
-    def rows(name, cluster, servers, titles):
-        for durability, title in zip(("written", "sync"), titles):
-            if durability not in long_loads.durabilities(options):
-                continue
-            print(f"{name}, {title}", file=sys.stderr)
-            speeds.append([name, title, *speed(options, cluster, servers, durability)])
-        if len(cluster.ids) > 1:
-            returns.append([name, *outages(options, cluster, servers)])
-
-    ours = ["`durability=written`", "`durability=sync`"]
+def failover(options):
+    rows = []
     try:
         if "corelog" in options.only:
-            for size, name in ((1, "Corelog, one broker"), (3, "Corelog")):
-                with corelog(options, size) as cluster:
-                    rows(name, cluster, cluster.servers(), ours)
+            with corelog(options, 3) as cluster:
+                rows.append(["Corelog", *outages(options, cluster, cluster.servers())])
         if "librdkafka" in options.only:
             with corelog(options, 3) as cluster:
-                rows("Corelog with librdkafka", cluster, cluster.kafka_servers(), ours)
+                rows.append(["Corelog with librdkafka", *outages(options, cluster, cluster.kafka_servers())])
         if "kafka" in options.only:
             jars, version = install_kafka(options.cache)
             with running(options, Kafka, 3, jars) as cluster:
-                rows(f"Apache Kafka {version}", cluster, cluster.kafka_servers(), ["default", "`flush.messages=1`"])
+                rows.append([f"Apache Kafka {version}", *outages(options, cluster, cluster.kafka_servers())])
     finally:
-        table(["brokers", "setting", "1 MiB batches, MB/s", "lone record, p50, µs", "p99, µs", "CPU, s/GB"], speeds)
-        table(["brokers", "leader killed, ms", "and it was the controller, ms", "leader silent, ms"], returns)
-
-
-def steady_row(options: argparse.Namespace, is_kafka: bool, durability: str, load: long_loads.Json) -> list[str]:
-    """Measures a new cluster. CPU time and memory are those of all three brokers."""
-    if is_kafka:
-        jars, version = install_kafka(options.cache)
-        name, brokers = f"Apache Kafka {version}", running(options, Kafka, 3, jars)
-    else:
-        settings = ["log.retention.check.interval.ms=1000"]
-        name, brokers = "Corelog", running(options, Corelog, 3, options.binaries, settings)
-    print(f"{name}, {load['kind']}, {durability}", file=sys.stderr)
-    with brokers as cluster:
-        servers = cluster.kafka_servers() if is_kafka else cluster.servers()
-        before = cluster.controller_and_epoch()
-        try:
-            cells = long_loads.cells(load, measure(options, cluster, servers, durability, load))
-        except Failed as why:
-            cells = [f"not measured: {why}"]
-        after = cluster.controller_and_epoch()
-    change = f"node {before[0]} to {after[0]}, epoch {before[1]} to {after[1]}"
-    return [name, f"`{durability}`", "unchanged" if before == after else change, *cells]
-
-
-def steady(options: argparse.Namespace) -> None:
-    are_kafka = [part == "steady-kafka" for part in options.only if part.startswith("steady")]
-    for name in options.load or ["steady", "full-speed"]:
-        load, levels = long_loads.workload(name, options), long_loads.durabilities(options)
-        rows = [steady_row(options, is_kafka, level, load) for level in levels for is_kafka in are_kafka]
-        table([name, "durability", "controller", *long_loads.HEADS[load["kind"]]], rows)
+        table(["brokers", "leader killed, ms", "and it was the controller, ms", "leader silent, ms"], rows)
 
 
 def copy(options):
@@ -270,8 +210,6 @@ def parse_arguments():
     arguments.add_argument("--kills", type=int, default=10, help="of leaders; a third as many of the two other kinds")
     arguments.add_argument("--copied", type=int, default=1024, help="MiB of the partition that is copied")
     arguments.add_argument("--partitions", type=int, default=10_000, help="of the part `many`")
-    arguments.add_argument("--load", action="append", choices=long_loads.LOADS, help="default: steady and full-speed")
-    long_loads.add_arguments(arguments)
     arguments.add_argument("--folder", type=Path, help="for the brokers' data")
     arguments.add_argument("--cache", type=Path, default=Path.home() / ".cache/corelog-peers")
     arguments.add_argument("--binaries", type=Path, default=ROOT / "target/release")
@@ -286,11 +224,10 @@ def main():
     end_by_signals()
     options = parse_arguments()
     try:
-        compare(options)
+        failover(options)
         for name, part in (("copy", copy), ("many", many)):
             if name in options.only:
                 part(options)
-        steady(options)
     except Failed as why:
         sys.exit(str(why))
 

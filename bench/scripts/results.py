@@ -1,19 +1,20 @@
 #!/usr/bin/env python3
-"""Measures all that bench/RESULTS.md shows, stores the figures, draws the charts and prints the tables.
+"""Measures all that bench/RESULTS.md shows, stores the figures, and writes the charts and that page.
 
     cargo build --release --features corelog-bench/redis
-    bench/scripts/results.py [--only SECTION] [--folder DIR] [--binaries DIR]
+    bench/scripts/results.py [--only SECTION] [--folder DIR] [--loop XFS] [--binaries DIR]
     bench/scripts/results.py --redraw
 
 The sections:
-  java      Java's client on Corelog and on a warmed Apache Kafka, at fixed rates and at full speed
+  java      Java's client on Corelog and on a warmed Apache Kafka, at rising rates and at full speed
+  jobs      its everyday jobs on both, such as transactions, commits and seeks
   shards    the same client on 1 to 16 shards that share a core
   replicas  on three brokers
   volume    on a disk that is limited to 125 MB/s and 3,000 IOPS
   xfs       on XFS and on ext4, with the same limits
   redis     lone records and 2,000 connections, beside Redis
 
-Together they take under 20 minutes and 10 GB, on a machine that does nothing else. They need two cores, a JDK and Maven;
+Together they take about 30 minutes and 10 GB, on a machine that does nothing else. They need two cores, a JDK and Maven;
 `volume` and `xfs` also root. A section that lacks something is skipped, and one that fails does not stop the others.
 """
 
@@ -24,26 +25,19 @@ import sys
 import tempfile
 import time
 import traceback
+from contextlib import ExitStack
 from datetime import UTC, datetime
 from pathlib import Path
 
-from figures import chart, machine
-from figures.java_client import PARTITIONS, RECORD_BYTES
+from figures import disks, machine, page
 from figures.sections import SECTIONS, Rig, Skipped
-from figures.tables import TABLES
 from launcher import START, Failed, end_by_signals, run
-from long_loads import Json
-from markdown_tables import table
 from peers import ROOT
+from samples import Json
 
 FIGURES = "figures.json"
-RATES = [2000, 20_000]
-# The titles of the sections that have a chart.
-CHARTS = {
-    "java": "Java's client on Kafka and on Corelog, one core each",
-    "shards": "What shards cost when they share one core, at sync",
-    "xfs": "ext4 and XFS at sync, limited to 125 MB/s and 3,000 IOPS",
-}
+LOOP_BYTES = 32 << 30
+RATES = [2000, 20_000, 40_000, 80_000]
 
 
 def main() -> None:
@@ -53,7 +47,7 @@ def main() -> None:
         figures = stored(options.output) if options.redraw else measure(options)
     except (Failed, OSError) as why:
         sys.exit(f"{why}; see --help")
-    show(figures, options.output)
+    print(page.write(figures, options.output))
     if failed := [name for name, section in figures["sections"].items() if "failed" in section]:
         sys.exit(f"failed: {', '.join(failed)}")
 
@@ -85,17 +79,21 @@ def measure(options: argparse.Namespace) -> Json:
     # For the connections of many-clients. The brokers and corelog-bench inherit it.
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    with tempfile.TemporaryDirectory(prefix="corelog-results-", dir=options.folder) as name:
+    with tempfile.TemporaryDirectory(prefix="corelog-results-", dir=options.folder) as name, ExitStack() as mounts:
         folder = Path(name).resolve()
-        machine.block_device(folder)
+        if options.loop:
+            folder = mounts.enter_context(disks.loop_mounted(options.loop, folder, LOOP_BYTES))
         figures, rig = starting_point(options, folder), Rig(options, folder)
         options.output.mkdir(parents=True, exist_ok=True)
         try:
             for section in dict.fromkeys(options.only or SECTIONS):
+                if section != "jobs":
+                    rig.stop_kafka()
                 figures["sections"][section] = measure_section(section, rig)
                 figures["versions"] = figures.get("versions", {}) | rig.versions
                 (options.output / FIGURES).write_text(json.dumps(figures, indent=1) + "\n")
         finally:
+            rig.stop_kafka()
             rig.stop_client()
     return figures
 
@@ -123,29 +121,6 @@ def measure_section(name: str, rig: Rig) -> Json:
     return section
 
 
-def show(figures: Json, output: Path) -> None:
-    facts = {**figures["machine"], **figures["versions"]}
-    print(figures["build"], ", ".join(f"{key}: {value}" for key, value in facts.items()), "", sep="\n")
-    for name, arrange in TABLES.items():
-        section = figures["sections"].get(name, {"runs": [], "skipped": "it was not asked for"})
-        print(f"## {name}\n")
-        for outcome in ("skipped", "failed"):
-            if outcome in section:
-                print(f"{outcome.capitalize()}: {section[outcome]}\n")
-        tables = arrange(section["runs"])
-        for one in tables:
-            table(one.head(), one.cells())
-        file = output / f"{name}.svg"
-        if name in CHARTS and tables:
-            note = f"Random keys on {PARTITIONS} partitions, records of {RECORD_BYTES:,} bytes."
-            if (rounds := len(tables[0].rows[0].runs)) > 1:
-                note += f" Bars are medians of {rounds} rounds; lines span the lowest and the highest."
-            file.write_text(chart.draw(CHARTS[name], note, tables))
-        elif name in CHARTS:
-            # It would show another build.
-            file.unlink(missing_ok=True)
-
-
 def positive(text: str) -> int:
     if int(text) < 1:
         raise ValueError(text)
@@ -156,14 +131,15 @@ def parse_arguments() -> argparse.Namespace:
     arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = arguments.add_argument
     add("--only", action="append", choices=SECTIONS, help="keeps the other stored sections; may be repeated")
-    add("--redraw", action="store_true", help="measure nothing: charts and tables from the stored figures")
+    add("--redraw", action="store_true", help="measure nothing: the charts and the page from the stored figures")
     add("--seconds", type=positive, default=10, help="measured of each load")
     add("--warm-up", type=positive, default=2, help="seconds of each load before that")
     add("--jvm-warm-up", type=positive, default=45, help="seconds of load for Kafka; half for Java's client")
     add("--rounds", type=positive, default=3, help="of `java`, and of the lone records of `redis`")
     add("--rate", type=positive, action="append", help=f"records a second in `java`; may be repeated; default: {RATES}")
-    add("--folder", type=Path, help="on the disk to be measured; default: the system's temporary folder")
-    add("--output", type=Path, default=ROOT / "bench/results", help=f"the folder for {FIGURES} and the charts")
+    add("--folder", type=Path, default=tempfile.gettempdir(), help="on the disk to be measured; default: %(default)s")
+    add("--loop", choices=disks.MKFS, help="measure on a new file system with a journal, in a file in --folder")
+    add("--output", type=Path, default=ROOT / "bench/results", help=f"for {FIGURES} and charts; the page goes beside it")
     add("--cache", type=Path, default=Path.home() / ".cache/corelog-peers", help="where Kafka and Redis are installed")
     add("--binaries", type=Path, default=ROOT / "target/release")
     options = arguments.parse_args()

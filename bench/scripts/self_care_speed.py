@@ -31,9 +31,9 @@ from typing import TypeVar
 from clusters import Partition
 from figures import machine, sections
 from launcher import START, Failed, Process, end_by_signals, run, until
-from long_loads import Json
 from markdown_tables import spread, table
 from peers import ROOT
+from samples import Json
 from self_care import REPLICAS, STEP_S, GrowingCluster
 
 T = TypeVar("T")

@@ -50,7 +50,10 @@ def draw(title: str, note: str, tables: Sequence[Table]) -> str:
             parts.append(text(MARGIN, top - 16, f"The rate was not held: {row.title()}", "note"))
             top += 16
     width = 2 * MARGIN + LABEL_WIDTH + PANEL_WIDTH * max(len(table.columns) for table in tables)
-    height = top - MARGIN // 2
+    return svg(title, width, top - MARGIN // 2, parts)
+
+
+def svg(title: str, width: int, height: int, parts: Sequence[str]) -> str:
     head = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" viewBox="0 0 {width} {height}">',
         f"<title>{escape(title)}</title>",

@@ -1,14 +1,14 @@
-"""Drives KeyedLoad.java, and reads the counters of brokers and disk over the time that it measures."""
+"""Drives KeyedLoad.java and Jobs.java, and reads the counters of brokers and disk over the measured time."""
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from subprocess import PIPE
 from typing import NamedTuple
 
 from launcher import Failed, Process
-from long_loads import Json
 from peers import CLIENT_CORE, Broker
+from samples import Json
 
 from . import machine
 
@@ -18,6 +18,21 @@ FULL_SPEED = 0
 MAX_BYTES = 7 * 10**9
 # Seconds that a load may take beyond its own time.
 PATIENCE = 120
+
+# The jobs of Jobs.java, and what each counts. The last one keeps a broker busy with deletions.
+JOBS = {
+    "bulk": "records of 1 KiB in batches of 256 KiB",
+    "backlog": "records read from a backlog of 1 GiB",
+    "seeks": "seeks in that backlog",
+    "fanout": "deliveries of 5,000 records/s to ten consumers",
+    "lz4": "keyed JSON records with lz4",
+    "zstd": "keyed JSON records with zstd",
+    "blocking": "sends that wait for their acknowledgement",
+    "transactions": "transactions of ten records",
+    "commits": "synchronous offset commits",
+    "compacted": "records of 200 bytes to a compacted topic",
+    "wide": "keyed records to 3,000 partitions",
+}
 
 
 class Target(NamedTuple):
@@ -31,14 +46,25 @@ class Target(NamedTuple):
     replicas: int = 1
 
 
+def start_java(jars: Path, folder: Path, source: str, *arguments: str) -> Process:
+    java = ["java", "-Xms1G", "-Xmx1G", "-XX:+AlwaysPreTouch", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
+    command = ["taskset", "-c", CLIENT_CORE, *java, "-cp", f"{jars}/*", str(Path(__file__).with_name(source))]
+    return Process([*command, *arguments], folder / "java.log", name="Java's client", stdin=PIPE, stdout=PIPE)
+
+
+def run_jobs(jars: Path, folder: Path, broker: Broker, seconds: float) -> Iterator[Json]:
+    """Each broker gets a new JVM, and the jobs in the same order."""
+    arguments = [broker.address.removeprefix("kafka://"), str(broker.process.pid), str(seconds), *JOBS]
+    with start_java(jars, folder, "Jobs.java", *arguments) as process:
+        for _ in JOBS:
+            yield json.loads(process.read_line(2 * (seconds + PATIENCE)))
+
+
 class JavaClient:
     """One JVM for all loads, so that every broker meets an equally warm client."""
 
     def __init__(self, jars: Path, folder: Path) -> None:
-        java = ["java", "-Xms1G", "-Xmx1G", "-XX:+AlwaysPreTouch", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
-        source = Path(__file__).with_name("KeyedLoad.java")
-        command = ["taskset", "-c", CLIENT_CORE, *java, "-cp", f"{jars}/*", str(source)]
-        self._process = Process(command, folder / "java.log", name="Java's client", stdin=PIPE, stdout=PIPE)
+        self._process = start_java(jars, folder, "KeyedLoad.java")
 
     def close(self) -> None:
         self._process.close()

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from launcher import START, Failed, run, until
-from long_loads import Json
 from peers import FLUSH
+from samples import Json
 
 SECTOR_BYTES = 512
 
@@ -24,8 +24,16 @@ def describe(folder: Path) -> Json:
         "cores": os.cpu_count(),
         "memory_gib": round(os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30),
         "linux": ".".join(platform.release().split(".")[:2]),
-        "file_system": run(["findmnt", "--noheadings", "--output=FSTYPE", "--target", folder], START).split()[-1],
+        "file_system": file_system(folder),
     }
+
+
+def file_system(folder: Path) -> str:
+    kind = run(["findmnt", "--noheadings", "--output=FSTYPE", "--target", folder], START).split()[-1]
+    device = block_device(folder).name
+    if kind.startswith("ext") and not any(Path("/proc/fs/jbd2").glob(f"{device}-*")):
+        raise Failed(f"{folder} is on {kind} without a journal, unlike a server's disk: give --folder or --loop")
+    return f"{kind} on a loop device" if device.startswith("loop") else kind
 
 
 def block_device(folder: Path) -> Path:

@@ -14,11 +14,12 @@ from typing import Any, TypeVar
 import peers
 from clusters import Corelog
 from launcher import Failed
-from long_loads import Json, Sample
 from peers import BROKER_CORE, PEERS, Broker
+from samples import Json, Sample
 
 from . import disks, machine
-from .java_client import FULL_SPEED, JavaClient, Target
+from .java_client import FULL_SPEED, JavaClient, Target, run_jobs
+from .tables import is_held
 
 T = TypeVar("T")
 
@@ -27,6 +28,7 @@ SHARDS = (1, 2, 8, 16)
 SHARDS_ON_A_VOLUME = (1, 8)
 # Records a second, on several shards and on three replicas.
 MODERATE_RATE = 10_000
+WARM_UP_RATE = 20_000
 # As peers.py sets up Kafka: a group starts at once, and deleted files go before the next load.
 SETTINGS = (
     "group.initial.rebalance.delay.ms=0",
@@ -44,13 +46,15 @@ class Skipped(Exception):
 
 
 class Rig:
-    """What the sections share: the options, a temporary folder, and Java's client."""
+    """What the sections share: the options, a temporary folder, Java's client and Kafka."""
 
     def __init__(self, options: argparse.Namespace, folder: Path) -> None:
         self.options, self.folder = options, folder
         # Of the other programs that have run.
         self.versions: dict[str, str] = {}
         self._client: JavaClient | None = None
+        self._kafka: Broker | None = None
+        self._kafka_stack = ExitStack()
 
     def install(self, name: str) -> Any:
         """What `peers.serving` needs to start one of PEERS."""
@@ -75,9 +79,22 @@ class Rig:
             self._client.close()
             self._client = None
 
+    def kafka(self) -> Broker:
+        """Starts and warms up the broker at the first call."""
+        if not self._kafka:
+            self.client()
+            serving = peers.serving(PEERS["kafka"], self.install("kafka"), "", self.folder)
+            self._kafka = broker = self._kafka_stack.enter_context(serving)
+            self.warm_up(Target(broker.address, broker.cpu_seconds, self.folder), None, self.options.jvm_warm_up)
+        return self._kafka
+
+    def stop_kafka(self) -> None:
+        self._kafka_stack.close()
+        self._kafka = None
+
     def warm_up(self, target: Target, durability: str | None, seconds: float) -> None:
         """A JVM compiles only what it runs, so it gets both kinds of load."""
-        for rate, share in (FULL_SPEED, 1 / 3), (max(self.options.rate), 2 / 3):
+        for rate, share in (FULL_SPEED, 1 / 3), (WARM_UP_RATE, 2 / 3):
             self.client().load(target, durability, rate, 0, share * seconds)
 
     def load(self, target: Target, durability: str | None, rate: int) -> Json:
@@ -88,7 +105,7 @@ class Rig:
         """All its shards share the broker's core. `under` is a command that runs it."""
         program = [*under, self.options.binaries / "corelog-broker", "--cores=" + f"{BROKER_CORE}," * shards]
         program += [f"--set={setting}" for setting in SETTINGS]
-        with peers.serving(peers.corelog("Corelog", program), program, scheme, folder) as broker:
+        with peers.serving(peers.corelog(program), program, scheme, folder) as broker:
             machine.wait_for_journals(broker.process.pid)
             yield broker
 
@@ -114,17 +131,32 @@ def in_turn(sides: Sequence[T], number: int) -> Sequence[T]:
 
 
 def java(rig: Rig) -> Iterator[Json]:
-    rig.client()
-    with (
-        peers.serving(PEERS["kafka"], rig.install("kafka"), "", rig.folder) as broker,
-        rig.corelog(rig.folder) as corelog,
-    ):
+    broker = rig.kafka()
+    with rig.corelog(rig.folder) as corelog:
         kafka = Target(broker.address, broker.cpu_seconds, rig.folder)
-        rig.warm_up(kafka, None, rig.options.jvm_warm_up)
         sides = [("Kafka", kafka, None), *(("Corelog", corelog, it) for it in DURABILITIES)]
-        for number, rate in product(range(rig.options.rounds), [*rig.options.rate, FULL_SPEED]):
-            for name, target, durability in in_turn(sides, number):
-                yield {"broker": name, "durability": durability, **rig.load(target, durability, rate)}
+        for number in range(rig.options.rounds):
+            # A side that has fallen behind skips this round's higher rates.
+            behind: set[str | None] = set()
+            for rate, (name, target, durability) in product([*rig.options.rate, FULL_SPEED], in_turn(sides, number)):
+                if rate == FULL_SPEED or durability not in behind:
+                    run = {"broker": name, "durability": durability, **rig.load(target, durability, rate)}
+                    if not is_held(run):
+                        behind.add(durability)
+                    yield run
+
+
+def jobs(rig: Rig) -> Iterator[Json]:
+    def on(name: str, broker: Broker, durability: str | None) -> Iterator[Json]:
+        machine.settle(rig.folder, patience=rig.options.seconds)
+        for run in run_jobs(rig.install("kafka"), rig.folder, broker, rig.options.seconds / 2):
+            yield {"broker": name, "durability": durability, **run}
+
+    yield from on("Kafka", rig.kafka(), None)
+    rig.stop_kafka()
+    for durability in DURABILITIES:
+        with rig.corelog_broker(rig.folder, "kafka://", under=["env", f"CORELOG_LOG_DURABILITY={durability}"]) as broker:
+            yield from on("Corelog", broker, durability)
 
 
 def shards(rig: Rig) -> Iterator[Json]:
@@ -168,7 +200,7 @@ def xfs(rig: Rig) -> Iterator[Json]:
         raise Skipped("it needs root, and loop devices")
     rig.client()
     for file_system, count in product(disks.MKFS, SHARDS_ON_A_VOLUME):
-        with disks.loop_mounted(file_system, rig.folder) as root:
+        with disks.loop_mounted(file_system, rig.options.folder) as root:
             yield {"file_system": file_system, **on_a_volume(rig, root, "sync", count)}
 
 
@@ -197,18 +229,18 @@ def small_requests(rig: Rig, broker: Broker, durability: str, load: Json) -> Jso
 
 def redis(rig: Rig) -> Iterator[Json]:
     program = rig.install("redis")
-    for setting in peers.REDIS:
+    for durability, appendfsync in zip(DURABILITIES, ("everysec", "always"), strict=True):
         with ExitStack() as stack:
             sides = [
-                ("Redis", stack.enter_context(peers.serving(PEERS["redis"], program, setting.value, rig.folder))),
+                ("Redis", stack.enter_context(peers.serving(PEERS["redis"], program, appendfsync, rig.folder))),
                 ("Corelog", stack.enter_context(rig.corelog_broker(rig.folder, ""))),
             ]
             for number, load in enumerate([*[LONE_RECORDS] * rig.options.rounds, MANY_CLIENTS]):
                 for name, broker in in_turn(sides, number):
-                    figures = small_requests(rig, broker, setting.asked, load)
-                    yield {"broker": name, "durability": setting.asked, **figures}
+                    figures = small_requests(rig, broker, durability, load)
+                    yield {"broker": name, "durability": durability, **figures}
 
 
 SECTIONS: dict[str, Callable[[Rig], Iterator[Json]]] = {
-    section.__name__: section for section in (java, shards, replicas, volume, xfs, redis)
+    section.__name__: section for section in (java, jobs, shards, replicas, volume, xfs, redis)
 }

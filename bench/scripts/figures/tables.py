@@ -1,16 +1,21 @@
-"""Arranges the runs of a section as tables, which are printed and drawn."""
+"""Arranges the runs of a section as tables, which are written and drawn."""
 
 from collections.abc import Callable, Sequence
 from math import isclose
 from typing import NamedTuple
 
-from long_loads import Json
 from markdown_tables import spread
+from samples import Json
 
-from .java_client import FULL_SPEED
+from .java_client import FULL_SPEED, JOBS
 
 # A fixed rate is held if the acknowledged rate is this close. A higher one has caught up with a backlog.
 RATE_TOLERANCE = 0.03
+
+
+def is_held(run: Json) -> bool:
+    rate = run.get("rate", FULL_SPEED)
+    return rate == FULL_SPEED or isclose(run["records_per_s"], rate, rel_tol=RATE_TOLERANCE)
 
 
 class Column(NamedTuple):
@@ -35,8 +40,7 @@ class Row(NamedTuple):
 
     def title(self) -> str:
         """The label, with a warning if the latencies are those of an overload."""
-        fixed = [run for run in self.runs if run.get("rate", FULL_SPEED) != FULL_SPEED]
-        behind = sum(not isclose(run["records_per_s"], run["rate"], rel_tol=RATE_TOLERANCE) for run in fixed)
+        behind = sum(not is_held(run) for run in self.runs)
         return f"{self.label} (behind in {behind} of {len(self.runs)})" if behind else self.label
 
 
@@ -77,7 +81,7 @@ def by_rate(
     runs: list[Json], label: Callable[[Json], str], fixed: Sequence[Column], full_speed: Sequence[Column]
 ) -> list[Table]:
     tables = []
-    for rate in dict.fromkeys(run["rate"] for run in runs):
+    for rate in sorted({run["rate"] for run in runs}, key=lambda it: (it == FULL_SPEED, it)):
         load, columns = ("full speed", full_speed) if rate == FULL_SPEED else (f"{rate:,} records/s", fixed)
         tables.append(arranged(load, columns, [run for run in runs if run["rate"] == rate], label))
     return tables
@@ -87,12 +91,17 @@ def shard_count(run: Json) -> str:
     return "1 shard" if run["shards"] == 1 else f"{run['shards']} shards"
 
 
-def java(runs: list[Json]) -> list[Table]:
-    def label(run: Json) -> str:
-        return f"Corelog, `{run['durability']}`" if run["durability"] else "Kafka, no fsync"
+def side(run: Json) -> str:
+    return f"Corelog, `{run['durability']}`" if run["durability"] else "Kafka, no fsync"
 
-    fixed = [P50, P99, BROKER_CPU]
-    return by_rate(runs, label, fixed, [THROUGHPUT, CLIENT_CPU, BROKER_CPU])
+
+def java(runs: list[Json]) -> list[Table]:
+    return by_rate(runs, side, [P50, P99, BROKER_CPU], [THROUGHPUT, CLIENT_CPU, BROKER_CPU])
+
+
+def jobs(runs: list[Json]) -> list[Table]:
+    columns = [Column("throughput", "a second", "per_s"), Column("broker's CPU", "µs each", "broker_cpu_us_each", 2)]
+    return [arranged(what, columns, [run for run in runs if run["job"] == job], side) for job, what in JOBS.items()]
 
 
 def shards(runs: list[Json]) -> list[Table]:
@@ -130,5 +139,5 @@ def redis(runs: list[Json]) -> list[Table]:
 
 
 TABLES: dict[str, Callable[[list[Json]], list[Table]]] = {
-    section.__name__: section for section in (java, shards, replicas, volume, xfs, redis)
+    section.__name__: section for section in (java, jobs, shards, replicas, volume, xfs, redis)
 }

@@ -1,0 +1,84 @@
+"""Writes RESULTS.md and its charts. The text is that of page.template, and every figure comes from the stored runs."""
+
+import statistics
+from collections.abc import Iterator
+from pathlib import Path
+from string import Template
+
+from markdown_tables import markdown
+from samples import Json
+
+from . import chart, curves
+from .java_client import PARTITIONS, RECORD_BYTES
+from .tables import BROKER_CPU, CLIENT_CPU, TABLES, THROUGHPUT, Table
+
+# The titles of the sections that have a bar chart.
+CHARTS = {
+    "java": "Java's client on Kafka and on Corelog, one core each",
+    "shards": "What shards cost when they share one core, at sync",
+    "xfs": "ext4 and XFS at sync, limited to 125 MB/s and 3,000 IOPS",
+}
+# A smaller difference does not count as a loss.
+LEAST_LOSS = 0.05
+
+
+def write(figures: Json, output: Path) -> Path:
+    """The charts go into `output`, and the page beside that folder."""
+    sections, losses = {}, []
+    for name, arrange in TABLES.items():
+        section = figures["sections"].get(name, {"runs": []})
+        tables = [it for it in arrange(section["runs"]) if it.rows]
+        parts = [f"{it.capitalize()}: {section[it]}" for it in ("skipped", "failed") if it in section]
+        sections[name] = "\n\n".join([*parts, *shown(name, tables, output)]) or "Not measured on this build."
+        losses += [loss for table in tables for loss in losses_in(table)]
+    dates = sorted({it["date"] for it in figures["sections"].values()})
+    page = Template(Path(__file__).with_suffix(".template").read_text()).substitute(
+        {**figures["machine"], **sections, **next(iter(figures["sections"].values()))["options"]},
+        build=figures["build"],
+        dates=" and ".join(dates),
+        versions=", ".join(f"{name.capitalize()} {it}" for name, it in figures["versions"].items()),
+        least_loss=f"{100 * LEAST_LOSS:.0f} %",
+        losses=markdown(["load", "figure", "Corelog", "the other broker"], losses) if losses else "There are none.",
+    )
+    path = output.parent / "RESULTS.md"
+    path.write_text(page)
+    return path
+
+
+def shown(name: str, tables: list[Table], output: Path) -> Iterator[str]:
+    def image(stem: str, title: str, svg: str) -> str:
+        (output / f"{stem}.svg").write_text(svg)
+        return f"![{title}]({output.name}/{stem}.svg)"
+
+    # They may show another build.
+    for stem in (name, f"{name}_curves"):
+        (output / f"{stem}.svg").unlink(missing_ok=True)
+    if not tables:
+        return
+    if name == "java":
+        yield image("java_curves", curves.TITLE, curves.draw(tables))
+    if name in CHARTS:
+        note = f"Random keys on {PARTITIONS} partitions, records of {RECORD_BYTES:,} bytes."
+        if (rounds := len(tables[0].rows[0].runs)) > 1:
+            note += f" Bars are medians of {rounds} rounds; lines span the lowest and the highest."
+        yield image(name, CHARTS[name], chart.draw(CHARTS[name], note, tables))
+    elif name == "jobs":
+        rows = [[it.load, *(f"{rate} ({cpu} µs)" for _, rate, cpu in it.cells())] for it in tables]
+        yield markdown(["operations a second (broker's CPU for each)", *(row.label for row in tables[0].rows)], rows)
+    else:
+        yield from (markdown(it.head(), it.cells()) for it in tables)
+
+
+def losses_in(table: Table) -> Iterator[list[str]]:
+    """Kafka stands against both durabilities, and Redis against the one that it was set to."""
+    ours = [row for row in table.rows if row.runs[0].get("broker") == "Corelog"]
+    others = [row for row in table.rows if row.runs[0].get("broker", "Corelog") != "Corelog"]
+    pairs = [(a, b) for a in ours for b in others if b.runs[0]["durability"] in (None, a.runs[0]["durability"])]
+    # At full speed the sides do different amounts of work, so their shares of a core rank nothing.
+    unranked = (BROKER_CPU, CLIENT_CPU) if THROUGHPUT in table.columns else ()
+    for column in (it for it in table.columns if it not in unranked):
+        for our_row, their_row in pairs:
+            our, their = (statistics.median(it.values(column)) for it in (our_row, their_row))
+            if (their - our if column.what == THROUGHPUT.what else our - their) > LEAST_LOSS * their:
+                cells = [f"{column.form.format(it)} ({row.label})" for it, row in ((our, our_row), (their, their_row))]
+                yield [table.load, f"{column.what}, {column.unit}", cells[0].replace("Corelog, ", ""), cells[1]]
