@@ -1,7 +1,7 @@
 # From the top of the checkout: docker build --file tools/packaging/Dockerfile --tag corelog:0.1.0 .
 # How to run it: broker/docs/containers.md
 FROM docker.io/library/rust:1-slim-trixie AS build
-RUN apt-get update && apt-get install --yes --no-install-recommends make python3
+RUN apt-get update && apt-get install --yes --no-install-recommends g++ make python3
 WORKDIR /source
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
@@ -28,7 +28,7 @@ RUN groupadd --system --gid 999 corelog \
 RUN install --directory --owner 999 --group 0 --mode 1777 /var/lib/kafka /var/lib/kafka/data \
     /bitnami/kafka /opt/kafka /tmp/kafka-logs \
     /tmp/kraft-combined-logs /tmp/kraft-broker-logs /tmp/kraft-controller-logs
-COPY --from=programs corelog-broker corelog /usr/bin/
+COPY --from=programs corelog* /usr/bin/
 COPY --from=programs copyright third-party-notices /usr/share/doc/corelog/
 COPY tools/packaging/corelog-entrypoint tools/packaging/corelog-rollout /usr/bin/
 COPY tools/packaging/kafka-docker-run /etc/kafka/docker/run

@@ -3,10 +3,10 @@
 #
 #   tools/packaging/build.sh [--bins DIR] [--out DIR] [deb|docker|programs|archive]...
 #
-# Without a name it makes the package, and the image where Docker runs. --bins takes corelog-broker and
-# corelog as they are from a folder instead of building them; --out is where the package goes (.).
-# `docker` alone compiles in a container, so it needs neither Linux nor Rust. `programs` puts the two
-# programs and their licences into --out. `archive` makes a .tar.gz of these and corelog-bench.
+# Without a name it makes the package, and the image where Docker runs. --bins takes corelog-broker,
+# corelog and, if it is there, corelog-bench from a folder instead of building them; --out is where the
+# package goes (.). `docker` alone compiles in a container, so it needs neither Linux nor Rust. `programs`
+# puts the programs and their licences into --out. `archive` makes a .tar.gz of these.
 set -euo pipefail
 umask 022
 here=$(cd "$(dirname "$0")" && pwd)
@@ -34,21 +34,25 @@ fi
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 programs=$work/programs
-packages=(corelog-broker corelog)
-[[ " ${wanted[*]} " != *" archive "* ]] || packages+=(corelog-bench)
+packages=(corelog-broker corelog) features=()
+if [[ -z $bins || -e $bins/corelog-bench || " ${wanted[*]} " == *" archive "* ]]; then
+    packages+=(corelog-bench) features=(--features=corelog-bench/kafka-zstd)
+fi
 if [ -z "$bins" ] && [ "${wanted[*]}" != docker ]; then
-    (cd "$top" && cargo build --release --locked "${packages[@]/#/--package=}")
+    (cd "$top" && cargo build --release --locked --package=corelog-broker --package=corelog)
+    # In the same call, librdkafka's features of zstd would reach the broker.
+    (cd "$top" && cargo build --release --locked --package=corelog-bench "${features[@]}")
     bins=${CARGO_TARGET_DIR:-$top/target}/release
 fi
 if [ -n "$bins" ]; then
     version=$("$bins/corelog-broker" --version | awk '{ print $2 }')
     mkdir "$programs"
-    for name in corelog-broker corelog; do
+    for name in "${packages[@]}"; do
         # Keep the symbols, for backtraces.
         strip --strip-debug -o "$programs/$name" "$bins/$name"
     done
     cp "$here/debian/copyright" "$programs"
-    "$here/notices.py" > "$programs/third-party-notices"
+    "$here/notices.py" "${packages[@]}" "${features[@]}" > "$programs/third-party-notices"
 else
     version=$(awk -F '"' '/^version = / { print $2; exit }' "$top/Cargo.toml")
 fi
@@ -73,7 +77,8 @@ deb() {
         "$here/grafana.json" "$here/alerts.yml" "$programs"/{copyright,third-party-notices}
     # The pages keep their paths, so that the links between them work.
     (cd "$top" && cp --parents --recursive --no-preserve=mode README.md ARCHITECTURE.md {bench,broker,protocol}/docs \
-        bench/*.md bench/results/*.svg tools/README.md tools/*/README.md tools/console/overview.png "$root/usr/share/doc/corelog")
+        bench/*.md bench/results/*.svg bench/workloads \
+        tools/README.md tools/*/README.md tools/console/overview.png "$root/usr/share/doc/corelog")
     gzip -9n > "$root/usr/share/doc/corelog/changelog.gz" << CHANGELOG
 corelog ($build) unstable; urgency=medium
 
@@ -83,6 +88,7 @@ corelog ($build) unstable; urgency=medium
 CHANGELOG
     install -D -m 0644 "$here/debian/lintian-overrides" "$root/usr/share/lintian/overrides/corelog"
     install -D -m 0644 -t "$root/usr/share/man/man1" "$here/corelog-broker.1"
+    [ ! -e "$programs/corelog-bench" ] || install -m 0644 -t "$root/usr/share/man/man1" "$here/corelog-bench.1"
     "$bins/corelog" man "$root/usr/share/man/man1"
     gzip -9n "$root"/usr/share/man/man1/*
     mkdir -p "$root/usr/share/bash-completion/completions"
@@ -116,9 +122,7 @@ archive() {
     local name
     name=corelog-$version-$(uname -m)-linux
     cp --recursive "$programs" "$work/$name"
-    strip --strip-debug -o "$work/$name/corelog-bench" "$bins/corelog-bench"
     cp "$top/LICENSE" "$work/$name"
-    "$here/notices.py" "${packages[@]}" > "$work/$name/third-party-notices"
     mkdir -p "$out"
     tar --create --gzip --file "$out/$name.tar.gz" --owner 0 --group 0 --sort name --directory "$work" "$name"
 }

@@ -90,6 +90,8 @@ check() {
     dpkg-deb --extract /tmp/corelog.deb /tmp/files
     [ -s /tmp/files/usr/share/doc/corelog/broker/docs/operating.md ] || fail "the manual is missing"
     grep -q '^rustls ' /tmp/files/usr/share/doc/corelog/third-party-notices || fail "the notices are missing"
+    # A build without the client refuses the address before it prints its version.
+    corelog-bench --brokers=kafka://localhost:9092 --version > /dev/null || fail "the load test has no Kafka client"
     chown corelog: /var/lib/corelog
     run_unit $unit || fail "the unit's command does not serve"
     /tmp/first_steps.sh /usr/bin /tmp/README.md

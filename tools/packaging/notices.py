@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Prints the licences and notices of the crates that packages are built from.
 
-usage: notices.py [PACKAGE...]    (default: corelog-broker corelog)
+usage: notices.py [PACKAGE...] [--features=LIST]    (default: corelog-broker corelog)
 """
 
 import json
@@ -20,11 +20,13 @@ def cargo(arguments: str) -> str:
 
 
 def main() -> None:
-    packages = " ".join(f"-p {it}" for it in sys.argv[1:] or ("corelog-broker", "corelog"))
-    tree = cargo(f"tree {packages} --edges normal --prefix none")
+    features = " ".join(it for it in sys.argv[1:] if it.startswith("--features="))
+    names = [it for it in sys.argv[1:] if not it.startswith("--features=")]
+    packages = " ".join(f"-p {it}" for it in names or ("corelog-broker", "corelog"))
+    tree = cargo(f"tree {packages} {features} --edges normal --prefix none")
     used = {tuple(line.split()[:2]) for line in tree.splitlines()}
     crates_by_text: dict[bytes, list[str]] = {}
-    for package in json.loads(cargo("metadata --format-version 1"))["packages"]:
+    for package in json.loads(cargo(f"metadata {features} --format-version 1"))["packages"]:
         name, version = package["name"], package["version"]
         if not package["source"] or (name, f"v{version}") not in used:
             continue

@@ -63,8 +63,10 @@ class Image:
                     context, sources = self._programs, sources[1:]
                 (path if target.endswith("/") else path.parent).mkdir(parents=True, exist_ok=True)
                 for source in sources:
-                    require((context / source).exists(), f"there is no {source} in {context}")
-                    shutil.copy(context / source, path)
+                    files = list(context.glob(source))
+                    require(bool(files), f"there is no {source} in {context}")
+                    for file in files:
+                        shutil.copy(file, path)
             case "ENV":
                 self.environment.update(pair.partition("=")[::2] for pair in shlex.split(argument))
             case "VOLUME":
