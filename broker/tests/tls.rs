@@ -286,7 +286,8 @@ fn a_listener_has_its_own_certificate_and_authorities_and_renews_them() {
 #[test]
 fn a_response_that_waited_for_its_reader_arrives_whole_on_every_shard() {
     let authority = Authority::new("ca");
-    let settings = "security.protocols = 'SSL'\nsocket.send.buffer.bytes = 65536";
+    let settings = "security.protocols = 'SSL'\nsocket.send.buffer.bytes = 65536\n\
+                    allow.everyone.if.no.acl.found = true";
     let (_dir, broker) = authority.start_broker(2, settings);
     let mut readers = [0, 1].map(|shard| {
         let tls = authority.client(&TLS13, None);

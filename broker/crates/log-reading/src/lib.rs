@@ -7,6 +7,7 @@
 mod base_offsets;
 mod buffer_chain;
 mod from_segments;
+mod known_places;
 mod loading;
 mod read_ahead;
 mod read_ahead_budget;
@@ -23,17 +24,20 @@ use corelog_log_core::resources::Resources;
 use corelog_protocol::Offset;
 use futures_util::future::LocalBoxFuture;
 
+use known_places::KnownPlaces;
 use read_ahead::ReadAheads;
 use read_ahead_budget::ReadAheadBudget;
 
 /// Makes the segment readers of a shard's logs, which share one budget for read-ahead.
 pub struct SegmentReaders {
+    places: Rc<KnownPlaces>,
     budget: Rc<ReadAheadBudget>,
 }
 
 impl SegmentReaders {
     pub fn new(resources: &Resources) -> Self {
         Self {
+            places: Rc::default(),
             budget: ReadAheadBudget::new(resources.memory.reads.budget()),
         }
     }
@@ -41,6 +45,7 @@ impl SegmentReaders {
     /// The reader for one more log.
     pub fn for_log(&self) -> Box<dyn SegmentReader> {
         Box::new(DiskReader {
+            places: Rc::clone(&self.places),
             read_aheads: ReadAheads::default(),
             budget: Rc::clone(&self.budget),
         })
@@ -48,6 +53,7 @@ impl SegmentReaders {
 }
 
 struct DiskReader {
+    places: Rc<KnownPlaces>,
     read_aheads: ReadAheads,
     budget: Rc<ReadAheadBudget>,
 }
@@ -88,7 +94,14 @@ impl SegmentReader for DiskReader {
         offset: Offset,
         purpose: ReadPurpose,
     ) -> LocalBoxFuture<'a, Result<BatchPlace, ReadError>> {
-        Box::pin(async move { self.begin(log, purpose).place_in_file(offset).await })
+        Box::pin(async move {
+            let read = self.begin(log, purpose);
+            let search = read.place_in_file(offset);
+            match purpose == ReadPurpose::Consumer {
+                true => self.places.get_or_search(log, offset, search).await,
+                false => search.await,
+            }
+        })
     }
 
     fn forget_read_aheads(&self) {

@@ -25,11 +25,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use corelog_protocol::Offset;
-use corelog_runtime::{BLOCK, BufferSlice, Instant, ReadBuffer, now, timeout};
+use corelog_runtime::{BLOCK, BufferSlice, Instant, ReadBuffer, now};
 
 use super::ReadError;
 use super::partition::{Bounds, LogState, PartitionLog, ReadPurpose, SegmentRead};
 use super::resources::{FetchPermit, ReadSize};
+pub use super::resources::{MIN_MEMORY_WAIT, wait_for_memory};
 pub use checks::{BatchPrefix, PEEK_BYTES};
 pub use from_tail::ReadCursor;
 use from_tail::read_tail;
@@ -392,22 +393,6 @@ impl PartitionLog {
         }
         read.next_offset = bounds.from;
         Ok(read)
-    }
-}
-
-/// A fetch waits at least this long for memory, so that it keeps its place in a queue that moves.
-pub const MIN_MEMORY_WAIT: Duration = Duration::from_secs(1);
-
-/// Returns `None` if both `deadline` and [`MIN_MEMORY_WAIT`] pass first.
-pub async fn wait_for_memory<T>(
-    deadline: Option<Instant>,
-    memory: impl Future<Output = T>,
-) -> Option<T> {
-    match deadline {
-        Some(at) => timeout(at.duration_since(now()).max(MIN_MEMORY_WAIT), memory)
-            .await
-            .ok(),
-        None => Some(memory.await),
     }
 }
 

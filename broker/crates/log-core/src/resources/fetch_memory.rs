@@ -15,10 +15,8 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_runtime::{Instant, Permit, Semaphore, now};
+use corelog_runtime::{Instant, Permit, Semaphore, now, timeout};
 use futures_util::future::select;
-
-use crate::reading::wait_for_memory;
 
 /// The limit divided by this is kept for small reads.
 const SMALL_READS_SHARE: usize = 8;
@@ -39,6 +37,8 @@ pub struct FetchMemory {
     /// One permit a byte.
     common: Semaphore,
     for_small_reads: Semaphore,
+    /// Orders the copies of released records that wait for the part for small reads.
+    reread_turn: Semaphore,
     /// Counts the waits that the common part has ended.
     grants: Rc<Cell<u64>>,
 }
@@ -75,6 +75,7 @@ impl FetchMemory {
             limit,
             common: Semaphore::new(limit - limit / SMALL_READS_SHARE),
             for_small_reads: Semaphore::new(limit / SMALL_READS_SHARE),
+            reread_turn: Semaphore::new(1),
             grants: Rc::default(),
         }
     }
@@ -119,7 +120,7 @@ impl FetchMemory {
     #[doc(hidden)]
     pub fn prompt_read_bytes(&self) -> usize {
         match self.is_awaited() {
-            true => SMALL_READ_BYTES.min(self.small_reads_limit() / RESPONSE_SHARE),
+            true => SMALL_READ_BYTES.min(self.small_reads_limit() / 2 / RESPONSE_SHARE),
             false => self.response_bytes(),
         }
     }
@@ -172,15 +173,33 @@ impl FetchMemory {
         }
     }
 
-    async fn acquire(&self, size: ReadSize) -> FetchPermit {
-        let common = pin!(async {
-            let permit = self
-                .common
-                .acquire(size.held_bytes.min(self.common_limit()))
-                .await;
-            self.grants.update(|it| it + 1);
-            permit
+    /// Waits for a permit to read released records again. Such reads may be many, and wait for the
+    /// disk, so they leave half of the part for small reads free.
+    #[doc(hidden)]
+    pub async fn acquire_for_reread(&self, bytes: usize) -> FetchPermit {
+        let (part, kept) = (&self.for_small_reads, self.small_reads_limit() / 2);
+        let common = pin!(self.acquire_common(bytes));
+        if bytes > kept.min(SMALL_READ_BYTES) {
+            return FetchPermit(Some(common.await));
+        }
+        let small = pin!(async {
+            let _turn = self.reread_turn.acquire(1).await;
+            while part.available() < kept + bytes {
+                part.released().await;
+            }
+            part.acquire(bytes).await
         });
+        FetchPermit(Some(select(common, small).await.factor_first().0))
+    }
+
+    async fn acquire_common(&self, bytes: usize) -> Permit {
+        let permit = self.common.acquire(bytes.min(self.common_limit())).await;
+        self.grants.update(|it| it + 1);
+        permit
+    }
+
+    async fn acquire(&self, size: ReadSize) -> FetchPermit {
+        let common = pin!(self.acquire_common(size.held_bytes));
         FetchPermit(Some(match self.is_small(size) {
             true => {
                 let small = self.for_small_reads.acquire(size.held_bytes);
@@ -254,6 +273,22 @@ impl FetchMemory {
     }
 }
 
+/// A fetch waits at least this long for memory, so that it keeps its place in a queue that moves.
+pub const MIN_MEMORY_WAIT: Duration = Duration::from_secs(1);
+
+/// Returns `None` if both `deadline` and [`MIN_MEMORY_WAIT`] pass first.
+pub async fn wait_for_memory<T>(
+    deadline: Option<Instant>,
+    memory: impl Future<Output = T>,
+) -> Option<T> {
+    match deadline {
+        Some(at) => timeout(at.duration_since(now()).max(MIN_MEMORY_WAIT), memory)
+            .await
+            .ok(),
+        None => Some(memory.await),
+    }
+}
+
 /// What a read returns, and what it pins.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct ReadSize {
@@ -321,6 +356,18 @@ mod tests {
         drop(small);
         let large = fetch_memory.try_acquire_bytes(500).unwrap();
         assert_eq!((large.bytes(), fetch_memory.lent()), (88, 88));
+    }
+
+    #[test]
+    fn rereads_leave_memory_for_other_small_reads() {
+        let memory = FetchMemory::new(800);
+        let _large = memory.try_acquire_bytes(800).unwrap();
+        let first = memory.acquire_for_reread(40).now_or_never().unwrap();
+        let mut second = pin!(memory.acquire_for_reread(40));
+        assert!(second.as_mut().now_or_never().is_none());
+        assert!(memory.try_acquire_bytes(50).is_some());
+        drop(first);
+        assert!(second.now_or_never().is_some());
     }
 
     #[test]

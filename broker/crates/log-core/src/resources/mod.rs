@@ -47,7 +47,7 @@ pub use copy_queue::RingPin;
 pub(crate) use deferred_logs::{DeferralLimits, Ticket};
 pub(crate) use disk_space::DiskSpace;
 pub(crate) use fetch_memory::ReadSize;
-pub use fetch_memory::{FetchMemory, FetchPermit};
+pub use fetch_memory::{FetchMemory, FetchPermit, MIN_MEMORY_WAIT, wait_for_memory};
 pub use in_flight::TaskTracker;
 pub(crate) use lifecycle::Lifecycle;
 pub use memory::JOURNAL_BYTES;

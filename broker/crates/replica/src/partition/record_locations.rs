@@ -35,6 +35,8 @@ pub struct RecordRange {
     pub positions: Range<usize>,
     /// Begins with the first batch's last offset, since the log may start within that batch.
     pub(super) offsets: Range<Offset>,
+    /// Where the read before this one ends, and the log's read-ahead expects the next.
+    pub(super) follows: Option<Offset>,
     /// `None` for whole batches.
     pub(super) start_in_batch: Option<usize>,
 }
@@ -73,11 +75,13 @@ impl RecordLocations {
             return;
         }
         let position = self.bytes();
+        let follows = self.spans.last().map(|it| it.range.offsets.end);
         for start in (0..size).step_by(SPAN_BYTES) {
             let end = size.min(start + SPAN_BYTES);
             let range = RecordRange {
                 positions: position + start..position + end,
                 offsets: Offset::new(next_offset.get() - 1)..next_offset,
+                follows,
                 start_in_batch: (size > SPAN_BYTES).then_some(start),
             };
             self.spans.push(Span {

@@ -47,7 +47,11 @@ impl Partition {
                 log.copy_part_of_batch(offsets.start, start..start + length, &mut copy)
                     .await
             }
-            None => log.copy_batches(offsets, length, &mut copy).await,
+            None => {
+                let follows = range.follows.filter(|it| *it >= log.log_start_offset());
+                offsets.start = follows.unwrap_or(offsets.start);
+                log.copy_batches(offsets, length, &mut copy).await
+            }
         };
         copied.map_err(|error| reject_read(&error))?;
         Ok(Some(copy))

@@ -17,12 +17,13 @@ use crate::serve::local_partition;
 use crate::state::ShardState;
 use crate::{Router, ShardMessage};
 
-/// How long the disk or the object store may take. Clients give up a request after as long.
+/// The longest wait for memory, the disk or the object store. Clients give up a request after as long.
 const REREAD_TIMEOUT: Duration = Duration::from_secs(30);
-/// The least pause between two looks at a download. It grows to an eighth of the time so far.
+/// The least pause between two looks at a download. It grows to a quarter of the time so far.
 const MIN_PAUSE: Duration = Duration::from_millis(2);
 /// A read fails if its segment is replaced, or left to the store, at that moment.
 const ATTEMPTS: usize = 3;
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Why a response cannot be completed.
 #[derive(Debug, thiserror::Error)]
@@ -34,6 +35,8 @@ pub enum RereadError {
     Unreadable(ApiError),
     #[error("the disk or the object store has not delivered them within {REREAD_TIMEOUT:?}")]
     TimedOut,
+    #[error("they got no memory within {REREAD_TIMEOUT:?}: raise shard.memory.bytes")]
+    NoMemory,
     #[error("the broker is stopping")]
     Stopping,
 }
@@ -71,13 +74,16 @@ impl Router {
         locations: &RecordLocations,
         range: &RecordRange,
     ) -> Result<FetchedData, RereadError> {
-        let (began, mut attempt) = (now(), 1);
+        let (mut first_read, mut attempt) = (None, 1);
         loop {
             let permit = self
                 .fetch_memory()
-                .acquire_bytes(range.positions.len())
-                .await;
-            match self.reread_once(id, locations, range).await {
+                .acquire_for_reread(range.positions.len());
+            let permit = timeout(REREAD_TIMEOUT, permit)
+                .await
+                .map_err(|_| RereadError::NoMemory)?;
+            let began = *first_read.get_or_insert_with(now);
+            let pause = match self.reread_once(id, locations, range).await {
                 Ok(Some(copy)) => {
                     let charge = self.shard.storage.log().charge_copy(copy.len());
                     return Ok(FetchedData::Forwarded(CopiedData::new(
@@ -85,14 +91,15 @@ impl Router {
                     )));
                 }
                 Ok(None) if began.elapsed() >= REREAD_TIMEOUT => return Err(RereadError::TimedOut),
-                Ok(None) => {}
+                Ok(None) => MIN_PAUSE.max(began.elapsed() / 4),
                 Err(RereadError::Changed | RereadError::Unreadable(_)) if attempt < ATTEMPTS => {
-                    attempt += 1
+                    attempt += 1;
+                    RETRY_PAUSE
                 }
                 Err(error) => return Err(error),
-            }
+            };
             drop(permit);
-            sleep(MIN_PAUSE.max(began.elapsed() / 8)).await;
+            sleep(pause).await;
         }
     }
 

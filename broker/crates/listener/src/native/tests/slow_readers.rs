@@ -1,10 +1,12 @@
 //! What a response costs while it waits for its reader.
 
+use std::cell::Cell;
+use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::IsolationLevel;
 use corelog_protocol::native::FetchRequest;
-use corelog_runtime::sim::{NetworkFaults, SimulatedDisk};
+use corelog_runtime::sim::{NetworkFaults, Operation, SimulatedDisk};
 use corelog_runtime::{Listener, Progress, Simulator, Storage, now, sleep};
 
 use super::client::{Client, batch, position, records};
@@ -121,6 +123,31 @@ fn the_reads_for_a_trickling_reader_are_proportional_to_what_it_takes() {
         let (reread, from_disk) = (reread_bytes(broker), (disk.bytes_read() - before) as usize);
         assert!((LARGE / 2..5 * LARGE / 2).contains(&reread), "{reread}");
         assert!(from_disk < 4 * LARGE, "{from_disk}");
+    });
+}
+
+#[test]
+fn a_part_of_a_large_batch_takes_one_disk_read() {
+    with_batches(async |_, disk| {
+        let (mut client, mut producer) = (fetching(&[0]).await, Client::connect().await.unwrap());
+        // These evict the batch from memory.
+        for _ in 0..6 {
+            producer
+                .send_produce(0, &batch(&[value(LARGE)]))
+                .await
+                .unwrap();
+            producer.receive().await.unwrap();
+        }
+        sleep(SECOND).await;
+        let reads = Rc::new(Cell::new(0));
+        let counted = Rc::clone(&reads);
+        disk.fail_reads(move |operation, _| {
+            counted.update(|it| it + usize::from(operation == Operation::Read));
+            None
+        });
+        expect_large_batch(&mut client).await;
+        let parts = LARGE.div_ceil(64 << 10);
+        assert!((1..=parts + 4).contains(&reads.get()), "{reads:?}");
     });
 }
 
