@@ -24,7 +24,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a run that ends early may take to delete its topics.
 const CLEANING_UP: Duration = Duration::from_secs(30);
 
-/// Since the last ping that failed. Two targets can share it, because they are loaded in turns.
+/// Since the current ping began. Two targets can share it, because they are loaded in turns.
 static WAS_ACKNOWLEDGED: AtomicBool = AtomicBool::new(false);
 
 /// A broker that acknowledges records is alive, even if it is too busy to respond to a ping.
@@ -61,6 +61,7 @@ async fn watch(servers: &Servers, timeout: Option<Duration>) -> Result<()> {
             silence = Some(Duration::ZERO);
             let pause = disks.check(&free, Instant::now())?;
             tokio::time::sleep(pause.min(INTERVAL)).await;
+            WAS_ACKNOWLEDGED.store(false, Ordering::Relaxed);
             continue;
         }
         tokio::time::sleep_until((began + INTERVAL).into()).await;

@@ -1,5 +1,6 @@
 //! Runs that end before their time: on dead brokers, a second signal, or a disk that fills up.
 
+use std::os::unix::fs::symlink;
 use std::process::{Child, Command};
 
 use corelog_harness::{BrokerProcess, broker_binary, signal, until};
@@ -68,7 +69,14 @@ fn every_kind_of_run_spares_a_disk_that_is_nearly_full() {
     };
     let mut command = on_small_disk();
     command.arg(broker_binary());
-    let broker = BrokerProcess::spawn_through(command, &disk.path().join("data"), 1, &[]);
+    let data = disk.path().join("data");
+    let broker = BrokerProcess::spawn_through(command, &data, 1, &[]);
+    // The harness reads the ports from the data directory, which only the broker has mounted.
+    symlink(
+        format!("/proc/{}/root{}", broker.pid(), data.display()),
+        &data,
+    )
+    .unwrap();
     let broker = broker.serving().unwrap();
     let file = format!("--workload={}", write(dir.path(), "load.yaml", FILE));
     let kinds = [
