@@ -24,7 +24,7 @@ const WRITERS: usize = 8;
 /// adding some.
 const RELEASE_INTERVAL: Duration = Duration::from_millis(100);
 /// A smaller write-out counts as this much, or hundreds of single blocks would be written at once.
-const MIN_PACED_BYTES: usize = 16 << 10;
+const MIN_PACED_BYTES: usize = 32 << 10;
 /// The backup of a block waits this long to share a commit, or for a usual deferral where the
 /// device seeks.
 const BACKUP_LINGER: Duration = Duration::from_millis(100);

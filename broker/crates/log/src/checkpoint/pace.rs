@@ -6,7 +6,7 @@ use corelog_log_core::resources::Resources;
 use corelog_log_journal::{CheckpointGuard, JournalFiles};
 use corelog_log_scheduler::Pacer;
 
-/// The logs are spread over 3/4 of the time since the previous checkpoint began, up to this.
+/// The logs are spread over a part of the time since the previous checkpoint began, up to this.
 const LONGEST_SPREAD: Duration = Duration::from_secs(10);
 /// A disk's logs gain nothing by being further apart than this, or than this many fsyncs take.
 const LONGEST_INTERVAL: Duration = Duration::from_millis(20);
@@ -31,8 +31,10 @@ impl<'a> CheckpointPace<'a> {
         logs: usize,
         period: Duration,
     ) -> Self {
+        // A checkpoint that must free the journal has to end well before that is full.
+        let part = if journal.is_half_used() { 0.5 } else { 0.75 };
         let interval = LONGEST_SPREAD
-            .min(period * 3 / 4)
+            .min(period.mul_f64(part))
             .div_f64(logs.max(1) as f64);
         let longest = LONGEST_INTERVAL.max(resources.operation_time() * FSYNCS_PER_INTERVAL);
         let longest = longest.div_f64(resources.disk.share_of(1.0));

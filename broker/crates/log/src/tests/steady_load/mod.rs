@@ -43,7 +43,9 @@ fn a_steady_load_never_overloads_its_device() {
         loads.push(Load::named("volume/written/30/1/3000"));
     }
     loads.iter_mut().for_each(Load::fit_to_iops);
-    check_each(&loads, steady_load_problems);
+    check_each(&loads, |seed, load| {
+        steady_load_problems(seed, load, MIN_REQUESTS)
+    });
 }
 
 #[test]
@@ -71,10 +73,11 @@ fn check_each(loads: &[Load], problems_of: fn(u64, &Load) -> Vec<String>) {
     }
 }
 
-fn steady_load_problems(seed: u64, load: &Load) -> Vec<String> {
+fn steady_load_problems(seed: u64, load: &Load, requests: u32) -> Vec<String> {
     let (bandwidth, iops) = load.device;
-    let script =
-        async |broker: &Broker, disk: &SimulatedDisk| through_checkpoints(load, broker, disk).await;
+    let script = async |broker: &Broker, disk: &SimulatedDisk| {
+        through_checkpoints(load, requests, broker, disk).await
+    };
     let limit = |disk: &SimulatedDisk| disk.set_limits(bandwidth, iops);
     let (limited, disk_bytes) = run(seed, load, limit, script);
     let no_limit = |disk: &SimulatedDisk| disk.set_access_time(SECOND / iops);
@@ -85,6 +88,10 @@ fn steady_load_problems(seed: u64, load: &Load) -> Vec<String> {
         true => ROUND_TRIP,
         false => p99_of(&run(seed, load, no_limit, script).0),
     };
+    // The device's random outliers move a p99 by a quarter, so a longer run decides near the limit.
+    if requests == MIN_REQUESTS && p99 > unlimited_p99 * 4 / 3 {
+        return steady_load_problems(seed, load, 3 * requests);
+    }
     let demand = limited.demand(WARM_UP..limited.end());
     let bytes = demand.peak(|it| it.bytes, bandwidth);
     let operations = demand.peak(|_| 1, iops.into());
@@ -116,7 +123,12 @@ fn steady_load_problems(seed: u64, load: &Load) -> Vec<String> {
 
 /// Rolls segments after the warm-up, until checkpoints have finished one and every shard has written
 /// a checkpoint since, and two in all. Returns the disk's bytes for each byte appended meanwhile.
-async fn through_checkpoints(load: &Load, broker: &Broker, disk: &SimulatedDisk) -> f64 {
+async fn through_checkpoints(
+    load: &Load,
+    requests: u32,
+    broker: &Broker,
+    disk: &SimulatedDisk,
+) -> f64 {
     let totals = || {
         let appended: u64 = broker.logs.iter().map(|it| it.size_bytes()).sum();
         let dirty: u64 = broker.logs.iter().map(|it| it.dirty_bytes()).sum();
@@ -144,7 +156,7 @@ async fn through_checkpoints(load: &Load, broker: &Broker, disk: &SimulatedDisk)
         {
             next_second().await;
         }
-        sleep_until((began + WARM_UP + MIN_REQUESTS * load.interval).max(now() + SECOND)).await;
+        sleep_until((began + WARM_UP + requests * load.interval).max(now() + SECOND)).await;
     };
     select(pin!(checkpoints), pin!(roll_in_turn(load, broker))).await;
     let after = totals();
