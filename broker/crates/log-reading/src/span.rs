@@ -45,7 +45,9 @@ impl SegmentSpan {
         let cached = self
             .read_cached(resources, position..position + length)
             .await?;
-        if let Some(cached) = cached.filter(|it| it.len() >= BATCH_HEADER_BYTES) {
+        if let Some(cached) =
+            cached.filter(|it| it.len() >= BATCH_HEADER_BYTES.min(length as usize))
+        {
             return Ok(cached);
         }
         let charge = resources.memory.charge_read(length as usize).await;
