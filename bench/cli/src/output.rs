@@ -153,17 +153,12 @@ pub(crate) fn failure_without_figures(json: &str) -> Option<String> {
 /// Repeats a bad verdict on standard error, if it sets the exit code or no text report showed it.
 pub(crate) fn conclude(args: &Args, outcome: &Outcome) -> Status {
     let is_shown = args.output.is_none() && args.format() == Format::Text;
-    let Outcome { status, reasons } = outcome;
-    if matches!(status, Status::Failed | Status::ThresholdMissed) || !is_shown {
-        // The watchdog's reason is printed at the exit.
-        for reason in reasons
-            .iter()
-            .filter(|it| interrupt::failure() != Some(it.as_str()))
-        {
-            eprintln!("corelog-bench: {status}: {}", printable_lines(reason));
-        }
+    let status = outcome.status;
+    let sets_exit_code = matches!(status, Status::Failed | Status::ThresholdMissed);
+    if sets_exit_code || (status != Status::Valid && !is_shown) {
+        eprintln!("corelog-bench: {}", printable_lines(&outcome.to_string()));
     }
-    *status
+    status
 }
 
 /// Writes a report in the chosen format, escaped because it quotes brokers and workload files.

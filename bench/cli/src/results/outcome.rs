@@ -18,6 +18,7 @@ pub(crate) const THROTTLED: f64 = 0.05;
 pub(crate) struct Outcome {
     /// The worst that applies.
     pub(crate) status: Status,
+    /// The first one explains `status`.
     pub(crate) reasons: Vec<String>,
 }
 
@@ -45,9 +46,11 @@ pub(crate) struct WithOutcome<T> {
 
 impl Outcome {
     pub(crate) fn add(&mut self, status: Status, reason: impl Into<String>) {
-        self.status = self.status.max(status);
         let reason = reason.into();
-        if !self.reasons.contains(&reason) {
+        if status > self.status {
+            self.status = status;
+            self.reasons.insert(0, reason);
+        } else if !self.reasons.contains(&reason) {
             self.reasons.push(reason);
         }
     }

@@ -62,7 +62,9 @@ impl BarComparison {
             percentile,
             is_main: match what.label.activity {
                 Activity::Acknowledged | Activity::Consumed => {
-                    unit == "p99" && comparison.has_fixed_rate()
+                    let is_noisy = comparison.runs.iter().any(|it| it.report.tails_are_void());
+                    let reliable = if is_noisy { "p50" } else { "p99" };
+                    unit == reliable && comparison.has_fixed_rate()
                 }
                 _ => what.label.durability == Some(Durability::Sync),
             },
