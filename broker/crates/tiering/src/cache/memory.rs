@@ -17,6 +17,11 @@ use super::{Cache, Claim, Entry, Priority, RangeKey};
 const AWAITED_FOR: Duration = Duration::from_secs(10);
 /// The first in line then evicts a range that a slow reader still needs.
 const STARVED_AFTER: Duration = Duration::from_secs(10);
+/// A range gives way if the time since its last read and the wait of the first in line add up to this.
+/// Otherwise each waiter would sit out the pauses of other readers anew, and the line take minutes.
+const PAUSE_AND_WAIT_MAX: Duration = Duration::from_secs(4);
+/// After a shorter pause it does not: its reader may be about to fetch again.
+const PAUSE_MIN: Duration = Duration::from_millis(200);
 /// How often the first in line checks whether a reader has gone.
 const MEMORY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// A reader or a reservation ends after this long without a read.
@@ -59,6 +64,7 @@ impl Entry {
 impl Cache {
     /// Waits for the memory of an awaited range. One above the limit takes all of it.
     pub(crate) async fn reserve(self: &Rc<Self>, claim: &Claim, priority: Priority) -> Permit {
+        let arrived = now();
         let first = match priority {
             Priority::InTurn => Some(self.line.acquire(1).await),
             Priority::Urgent | Priority::Failover => None,
@@ -70,6 +76,10 @@ impl Cache {
                 false => Usage::Expected,
             };
             if let Some(memory) = self.take(bytes, 0, evictable) {
+                return memory;
+            }
+            let pause = PAUSE_AND_WAIT_MAX.saturating_sub(arrived.elapsed());
+            if let Some(memory) = self.take_from_paused(bytes, pause.max(PAUSE_MIN)) {
                 return memory;
             }
             let _ = timeout(MEMORY_CHECK_INTERVAL, self.released.notified()).await;
@@ -105,6 +115,19 @@ impl Cache {
                 if self.memory.available() >= wanted {
                     break;
                 }
+                self.move_to_shard(key);
+            }
+        }
+        self.memory.try_acquire(bytes)
+    }
+
+    /// Moves ranges that are served, or were not read for `pause`, until `bytes` are free.
+    fn take_from_paused(self: &Rc<Self>, bytes: usize, pause: Duration) -> Option<Permit> {
+        let mut candidates = self.reservations_up_to(Usage::Awaited);
+        candidates.retain(|(usage, at, _)| *usage == Usage::Served || at.elapsed() >= pause);
+        candidates.sort_unstable();
+        for (.., key) in candidates {
+            if self.memory.available() < bytes {
                 self.move_to_shard(key);
             }
         }
