@@ -216,7 +216,7 @@ impl Broker {
             config: Arc::clone(&config),
             shards,
             files,
-            cache_extension: usize::try_from(memory.cache_extension()).unwrap_or(usize::MAX),
+            memory_account: Some(memory.clone()),
             data_dir: data_dir.path().to_owned(),
             directory: data_dir.directory(),
             cluster_id: named.or(config.cluster_id.as_deref()).map(str::to_owned),
@@ -235,7 +235,6 @@ impl Broker {
         node.use_remote_store(&remote_store);
         let audit_file = config.audit_file.as_ref().map(|path| node.audit_to(path));
         let exposure = node.watch_exposure();
-        node.use_memory_account(&memory);
         let ask = MeshStatsSource {
             memory,
             remote_store,

@@ -44,8 +44,8 @@ pub struct NodeParts {
     /// Zero for a dedicated controller.
     pub shards: u16,
     pub files: Files,
-    /// The most that each shard may cache beyond `shard.memory.bytes`.
-    pub cache_extension: usize,
+    /// Without it, the shards leave their sockets' buffers as they are, and take no spare memory.
+    pub memory_account: Option<MemoryAccount>,
     /// Used only in messages.
     pub data_dir: PathBuf,
     pub directory: DirectoryId,
@@ -156,7 +156,7 @@ impl NodeParts {
                 config: Arc::clone(&config),
                 incarnation: self.incarnation,
                 files: self.files,
-                cache_extension: self.cache_extension,
+                memory_account: self.memory_account.clone(),
                 data_dir: self.data_dir.clone(),
                 mesh,
                 arrivals,
@@ -166,7 +166,6 @@ impl NodeParts {
                 kafka_nodes: Arc::clone(&kafka_nodes),
                 quota_buckets: Arc::clone(&quota_buckets),
                 remote_store: Arc::clone(&remote_store),
-                memory_account: None,
                 audit_file: None,
                 exposure: None,
                 verifier: Arc::default(),
@@ -250,13 +249,6 @@ impl AssembledNode {
         self.metadata.start.initial_users = verifier.initial_users().cloned();
         for shard in &mut self.shards {
             shard.verifier = Arc::clone(verifier);
-        }
-    }
-
-    /// Without this, the shards leave their sockets' buffers as they are, and take no spare memory.
-    pub(super) fn use_memory_account(&mut self, account: &MemoryAccount) {
-        for shard in &mut self.shards {
-            shard.memory_account = Some(account.clone());
         }
     }
 

@@ -259,8 +259,8 @@ impl Files {
     }
 }
 
-/// Lets a shard's cache take up to `max_bytes` of this machine's spare memory.
-pub(super) fn extend_cache(log: &ShardLog, max_bytes: usize, account: &MemoryAccount) {
+/// Lets a shard's cache take its part of this machine's spare memory.
+pub(super) fn extend_cache(log: &ShardLog, account: &MemoryAccount) {
     let (spare, shards) = (SpareMemory::of_this_process(), account.shards() as i64);
     // The cache must not make the allocator release the buffers of produces.
     let ceiling = (account.release_threshold() / 16 * 15) as i64;
@@ -269,6 +269,7 @@ pub(super) fn extend_cache(log: &ShardLog, max_bytes: usize, account: &MemoryAcc
             .measure()
             .min(ceiling - resident_bytes().unwrap_or(0) as i64)
     };
+    let max_bytes = usize::try_from(account.cache_extension()).unwrap_or(usize::MAX);
     log.extend_cache(max_bytes, move || match measure() {
         // This shard may be the only one that has anything to give back.
         short @ ..0 => short,

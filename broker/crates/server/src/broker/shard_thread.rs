@@ -53,7 +53,6 @@ pub struct ShardSetup {
     pub(super) config: Arc<BrokerConfig>,
     pub(super) incarnation: Incarnation,
     pub(super) files: Files,
-    pub(super) cache_extension: usize,
     pub(super) memory_account: Option<MemoryAccount>,
     pub(super) data_dir: PathBuf,
     pub(super) mesh: MeshPort<ShardMessage>,
@@ -156,7 +155,6 @@ async fn run_unboxed(
         config,
         incarnation,
         files,
-        cache_extension,
         memory_account,
         data_dir,
         mesh,
@@ -230,8 +228,11 @@ async fn run_unboxed(
         if let Some(rate) = config.log_cleaner_io_max_bytes_per_second {
             log.limit_compaction(rate.get(), Arc::clone(&found.compaction_limiter));
         }
-        if let Some(account) = memory_account.as_ref().filter(|_| cache_extension > 0) {
-            extend_cache(&log, cache_extension, account);
+        if let Some(account) = memory_account
+            .as_ref()
+            .filter(|it| it.cache_extension() > 0)
+        {
+            extend_cache(&log, account);
         }
         let mut parts = ShardParts {
             id,

@@ -53,7 +53,7 @@ impl Process {
             },
             config: Arc::new(self.config),
             files: Files::unlimited(),
-            cache_extension: 0,
+            memory_account: None,
             data_dir: PathBuf::from("simulated"),
             directory: self.directory,
             cluster_id: self.cluster_id,
