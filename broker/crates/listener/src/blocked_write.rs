@@ -2,7 +2,7 @@
 //!
 //! A connection whose peer does not read releases all its records, and reads them again as the socket
 //! takes more. It reads only about as much at a time as the peer has taken since the last release, so
-//! the reads stay proportional to the bytes sent. See "Slow readers" in `broker/docs/connections.md`.
+//! disk reads stay proportional to the bytes sent. See "Slow readers" in `broker/docs/connections.md`.
 
 use std::future::poll_fn;
 use std::rc::Rc;

@@ -44,7 +44,14 @@ pub(crate) struct Demand {
 
 impl RemoteLog for Leadership {
     fn read(&self, command: &FetchCommand, until: Offset) -> Poll<Result<RemoteBatches, ApiError>> {
-        match self.leader.read_cached(command, until) {
+        match self.leader.read_cached(command, until, true) {
+            Some(batches) => Poll::Ready(Ok(batches)),
+            None => self.leader.demand(command.fetch_offset).map(Err),
+        }
+    }
+
+    fn peek(&self, command: &FetchCommand, until: Offset) -> Poll<Result<RemoteBatches, ApiError>> {
+        match self.leader.read_cached(command, until, false) {
             Some(batches) => Poll::Ready(Ok(batches)),
             None => self.leader.demand(command.fetch_offset).map(Err),
         }
@@ -148,6 +155,7 @@ impl Leader {
         self: &Rc<Self>,
         command: &FetchCommand,
         until: Offset,
+        advances: bool,
     ) -> Option<RemoteBatches> {
         let (cache, from) = (&self.shard.cache, command.fetch_offset);
         let mut reader = cache.readers.resume(self.id, from);
@@ -169,9 +177,11 @@ impl Leader {
             cache.mark_read(object, before);
         }
         let (reader, (slices, next_offset)) = (reader?, cut.finish());
-        reader.advance(next_offset, slices.iter().map(|it| it.len()).sum());
+        if advances {
+            reader.advance(next_offset, slices.iter().map(|it| it.len()).sum());
+            self.read_ahead(&reader);
+        }
         cache.start_expiry();
-        self.read_ahead(&reader);
         let trailer = trailer?;
         let mut aborted = Vec::new();
         if command.isolation == IsolationLevel::ReadCommitted {

@@ -26,7 +26,6 @@ pub struct RecordLocations {
 struct Span {
     range: RecordRange,
     crc: u32,
-    ends_batch: bool,
 }
 
 /// What one read asks of a partition.
@@ -39,6 +38,7 @@ pub struct RecordRange {
     pub(super) follows: Option<Offset>,
     /// `None` for whole batches.
     pub(super) start_in_batch: Option<usize>,
+    pub(super) ends_batch: bool,
 }
 
 impl RecordLocations {
@@ -83,12 +83,9 @@ impl RecordLocations {
                 offsets: Offset::new(next_offset.get() - 1)..next_offset,
                 follows,
                 start_in_batch: (size > SPAN_BYTES).then_some(start),
-            };
-            self.spans.push(Span {
-                range,
-                crc: 0,
                 ends_batch: end == size,
-            });
+            };
+            self.spans.push(Span { range, crc: 0 });
         }
     }
 
@@ -103,7 +100,7 @@ impl RecordLocations {
         let mut range = spans[0].range.clone();
         let fits = |it: &Span| it.range.positions.end - range.positions.start <= max_bytes;
         let spans = &spans[..spans.partition_point(fits).max(1)];
-        let mut batch_ends = spans.iter().filter(|it| it.ends_batch);
+        let mut batch_ends = spans.iter().filter(|it| it.range.ends_batch);
         let last = match range.start_in_batch {
             None | Some(0) => batch_ends
                 .next_back()
@@ -112,6 +109,7 @@ impl RecordLocations {
         };
         let last = &last.unwrap_or(&spans[spans.len() - 1]).range;
         (range.positions.end, range.offsets.end) = (last.positions.end, last.offsets.end);
+        range.ends_batch = last.ends_batch;
         range
     }
 

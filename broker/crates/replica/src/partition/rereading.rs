@@ -33,7 +33,12 @@ impl Partition {
             let max_bytes = range.start_in_batch.map_or(length - copy.len(), |_| 1);
             let recorded_end = self.inner.remote_range().map_or(offsets.end, |it| it.end);
             let command = remote_read(id, offsets.start, max_bytes);
-            let Poll::Ready(batches) = remote.read(&command, offsets.end.min(recorded_end))? else {
+            let until = offsets.end.min(recorded_end);
+            let read = match range.ends_batch {
+                true => remote.read(&command, until),
+                false => remote.peek(&command, until),
+            };
+            let Poll::Ready(batches) = read? else {
                 return Ok(None);
             };
             copy_remote(&batches, range, &mut copy);

@@ -54,6 +54,9 @@ pub trait RemoteLog {
     /// download, and calls [`Partition::report_remote_read`] when another read is worth trying.
     fn read(&self, command: &FetchCommand, until: Offset) -> Poll<Result<RemoteBatches, ApiError>>;
 
+    /// Like [`RemoteLog::read`], for a reader that takes a part of a batch and will return for more.
+    fn peek(&self, command: &FetchCommand, until: Offset) -> Poll<Result<RemoteBatches, ApiError>>;
+
     /// Of the batch that begins at `offset`, if there is one. Like a read, it starts a download.
     fn last_offset_delta_at(&self, offset: Offset) -> Poll<Result<Option<i32>, ApiError>>;
 
