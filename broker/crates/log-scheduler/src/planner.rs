@@ -38,6 +38,9 @@ pub(super) struct Planner {
     unpaid_windows: u32,
     /// Gathering goes on for this many windows, since they differ much.
     paid_windows_left: u32,
+    /// The estimate when small appends last went through the journal. Gathered commits are late
+    /// although the device idles between them, so their own rate would always justify them.
+    ungathered_bandwidth: f64,
 }
 
 impl Planner {
@@ -50,6 +53,7 @@ impl Planner {
             is_at_floor: false,
             unpaid_windows: 0,
             paid_windows_left: 0,
+            ungathered_bandwidth: 0.0,
         }
     }
 
@@ -95,9 +99,14 @@ impl Planner {
     /// device then takes more small appends than it could write twice.
     pub(super) fn gathers_commits(&mut self, usage: &Usage) -> bool {
         let (twice, bandwidth) = (2.0 * usage.small_appends, self.model.bandwidth());
+        let has_bypassed = usage.bypassed > usage.small_appends / 3.0;
+        if !has_bypassed {
+            self.ungathered_bandwidth = bandwidth;
+        }
         let pays = self.model.is_saturated()
             && MAX_UTILIZATION * twice > bandwidth
-            && usage.bypassed > usage.small_appends / 3.0;
+            && twice > self.ungathered_bandwidth
+            && has_bypassed;
         self.paid_windows_left = match pays {
             true => 2 * AVERAGED_WINDOWS,
             false => self.paid_windows_left.saturating_sub(1),
@@ -209,5 +218,22 @@ mod tests {
         );
         let in_vain = (0..3000).filter(|_| gathers(1e9, 60e6, 0.0)).count();
         assert!((10..100).contains(&in_vain), "{in_vain}");
+    }
+
+    #[test]
+    fn the_rate_of_gathered_commits_does_not_justify_them() {
+        let mut planner = Planner::new(&DiskOptions::default());
+        let mut gathers = |delivered, bypassed| {
+            let usage = Usage {
+                small_appends: 50e6,
+                bypassed,
+                ..usage(1e9, delivered)
+            };
+            (0..3).for_each(|_| _ = planner.update(&usage));
+            planner.gathers_commits(&usage)
+        };
+        assert!(gathers(125e6, 0.0), "a trial begins");
+        let gathered = (0..100).filter(|_| gathers(60e6, 45e6)).count();
+        assert!(gathered < 25, "{gathered}");
     }
 }
