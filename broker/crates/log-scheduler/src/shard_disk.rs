@@ -31,6 +31,8 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(20);
 const MIN_SEEK: Duration = Duration::from_millis(4);
 /// Commits may leave such a device no gap, so paced work waits no longer for one.
 const MAX_GAP_WAIT: Duration = Duration::from_millis(200);
+/// The limit while other work takes the gaps. Waiters have no queue, so one could lose every time.
+const MAX_CONTENDED_GAP_WAIT: Duration = Duration::from_secs(3);
 
 /// Each has its own usual latency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -270,7 +272,9 @@ impl ShardDisk {
             }
             // A gap that other work has taken shows that commits leave some.
             let without_gap = at.saturating_sub(asked.max(scheduler.last_gap.load(Relaxed)));
-            if busy.is_zero() || Duration::from_nanos(without_gap) >= MAX_GAP_WAIT || is_urgent() {
+            let is_overdue = Duration::from_nanos(without_gap) >= MAX_GAP_WAIT
+                || Duration::from_nanos(at.saturating_sub(asked)) >= MAX_CONTENDED_GAP_WAIT;
+            if busy.is_zero() || is_overdue || is_urgent() {
                 return self.reserve_seeks(operations, now());
             }
             sleep_until(now() + busy.min(LONGEST_SLEEP)).await;
