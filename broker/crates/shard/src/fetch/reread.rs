@@ -21,6 +21,8 @@ use crate::{Router, ShardMessage};
 const REREAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// The least pause between two looks at a download. It grows to a quarter of the time so far.
 const MIN_PAUSE: Duration = Duration::from_millis(2);
+/// Well below the time after which a download that nobody has read gives way to others.
+const MAX_PAUSE: Duration = Duration::from_millis(50);
 /// A read fails if its segment is replaced, or left to the store, at that moment.
 const ATTEMPTS: usize = 3;
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -91,7 +93,7 @@ impl Router {
                     )));
                 }
                 Ok(None) if began.elapsed() >= REREAD_TIMEOUT => return Err(RereadError::TimedOut),
-                Ok(None) => MIN_PAUSE.max(began.elapsed() / 4),
+                Ok(None) => (began.elapsed() / 4).clamp(MIN_PAUSE, MAX_PAUSE),
                 Err(RereadError::Changed | RereadError::Unreadable(_)) if attempt < ATTEMPTS => {
                     attempt += 1;
                     RETRY_PAUSE
