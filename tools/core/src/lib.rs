@@ -25,6 +25,7 @@ pub mod logging;
 pub mod moment;
 mod notices;
 pub mod output;
+pub mod ownership;
 pub mod produce;
 pub mod reassign;
 pub mod remote;

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail};
 use clap::Args;
+use corelog_cli_core::ownership::OwnerGuard;
 use corelog_datadir::metadata_copy::MetadataCopy;
 use corelog_protocol::BrokerId;
 use serde::Serialize;
@@ -58,6 +59,8 @@ struct Planned {
 }
 
 pub(crate) fn run(arguments: &RecoverArguments, format: Format) -> anyhow::Result<ExitCode> {
+    let directories = arguments.data_dir.iter();
+    let _owners: Vec<_> = directories.map(|it| OwnerGuard::new(it)).collect();
     let mut copies = open(&arguments.data_dir)?;
     let chosen = if arguments.join {
         None

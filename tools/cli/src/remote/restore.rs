@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::{anyhow, bail, ensure};
 use corelog_backup::Transfer;
+use corelog_cli_core::ownership::OwnerGuard;
 use corelog_cli_core::remote::patiently;
 use corelog_objects::{ObjectStore, StoreUrl};
 
@@ -49,6 +50,7 @@ pub(super) async fn run(arguments: &RestoreArguments, global: &Global) -> anyhow
         None => cluster.store_url()?,
     };
     let transfer = transfer(&source.root, &target, &options, &cluster)?;
+    let _owner = target.folder().and_then(|it| OwnerGuard::new(&it));
     // Looking would create a missing default folder.
     let has_target = target.folder().is_none_or(|it| it.exists());
     if has_target {

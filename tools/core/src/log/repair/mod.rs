@@ -28,6 +28,7 @@ use super::arguments::RepairArguments;
 use super::place::{LogPath, NotALog, PartitionDirectory};
 use crate::args::Format;
 use crate::output;
+use crate::ownership::OwnerGuard;
 
 /// A repair gives up nothing that it cannot read, since the error may pass.
 const UNREADABLE_REMEDY: &str = "check the disk and the file's permissions, and repair again. For a \
@@ -89,6 +90,7 @@ pub(super) fn run(arguments: &RepairArguments, format: Format) -> anyhow::Result
     let is_ours = root.join(JOURNAL_FOLDER).is_dir();
     // The lock keeps a broker from changing the files or starting on a partial repair.
     let _lock = is_ours.then(|| FolderLock::take(&root)).transpose()?;
+    let _owner = OwnerGuard::new(&root);
     let checkpoints = is_ours
         .then(|| Checkpoints::load(&root, &journal))
         .transpose()?;
