@@ -121,6 +121,9 @@ fn print_addresses(addresses: Addresses) {
 /// next startup replays the journal as after a crash.
 fn listen_for_signals() -> Result<mpsc::Receiver<&'static str>> {
     let (arrived, signals) = mpsc::channel(1);
+    // Tokio would panic if this call were denied.
+    std::os::unix::net::UnixStream::pair()
+        .map_err(cannot("create sockets for signals (socketpair)"))?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_io()
         .build()

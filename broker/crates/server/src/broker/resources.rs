@@ -82,6 +82,10 @@ pub enum ResourceError {
     #[error(transparent)]
     Cores(#[from] CoresError),
     #[error(
+        "cannot list the cores that this process may use: allow it the system call sched_getaffinity"
+    )]
+    UnknownCores,
+    #[error(
         "the broker needs {needed} open files (shards: {shards}), and this process may open {limit}: raise \
          the limit (`ulimit -n {needed}`, or LimitNOFILE={needed} in the unit), or set fewer `cores`"
     )]
@@ -130,6 +134,9 @@ impl Resources {
     }
 
     fn of(machine: &Machine, config: &mut BrokerConfig) -> Result<Self, ResourceError> {
+        if machine.cpus.is_empty() && config.cores != Cores::All {
+            return Err(ResourceError::UnknownCores);
+        }
         let cores = config.cores.choose(&machine.cpus)?;
         let is_open = config.cores == Cores::All;
         let quota = machine.resource_limits.cpus.filter(|_| is_open);
