@@ -1,4 +1,4 @@
-# Three brokers on one machine. See broker/docs/containers.md.
+# Three brokers on one machine, for Compose 2 or later. See broker/docs/containers.md.
 #
 #   tools/packaging/build.sh docker
 #   docker compose --file tools/packaging/compose.yaml up --wait

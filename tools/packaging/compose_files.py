@@ -103,8 +103,13 @@ def round_trip(place: list[str], address: str, brokers: int) -> None:
         raise Failed("the record did not come back")
 
 
-def use(brokers: list[Json]) -> list[str]:
+def is_only_a_controller(container: Json) -> bool:
+    return any(it.endswith("_PROCESS_ROLES=controller") for it in container["Config"]["Env"])
+
+
+def use(nodes: list[Json]) -> list[str]:
     """Tries the first broker's advertised addresses, and returns them."""
+    brokers = [it for it in nodes if not is_only_a_controller(it)]
     broker, serving = brokers[0], []
     run("docker", "exec", broker["Id"], "corelog", "topic", "create", "played")
     advertised = "".join(it for it in broker["Config"]["Env"] if "ADVERTISED_LISTENERS=" in it)

@@ -108,6 +108,11 @@ fn refuse<S: Script>(error: &clap::Error) -> anyhow::Result<ExitCode> {
 }
 
 fn unsupported<S: Script>(flag: &str) -> anyhow::Error {
+    if flag == "--zookeeper" {
+        return anyhow::anyhow!(
+            "Corelog has no ZooKeeper: use `--bootstrap-server` instead of `{flag}`"
+        );
+    }
     let other = S::OTHER_COMMANDS.iter().find(|(name, _)| *name == flag);
     let command = other.map_or(S::COMMAND, |(_, command)| command);
     anyhow::anyhow!(

@@ -2,7 +2,8 @@
 //!
 //! Several brokers that ignored it would each become a cluster. So only broker 1 ignores it, and only
 //! if no setting asks for a second replica. ZooKeeper can generate ids, so a broker without one must
-//! also have a replication factor of 1. With an authorizer it is refused: the ACLs are in ZooKeeper.
+//! also have a replication factor of 1, or advertise only `localhost:9092`, as no two brokers can. With
+//! an authorizer it is refused: the ACLs are in ZooKeeper.
 
 use super::{ConfigError, ConfigLayers, Entry};
 
@@ -50,9 +51,17 @@ impl ConfigLayers {
                 return false;
             }
             is_stated |= *key == "broker.id" || key.ends_with(".replication.factor");
+            is_stated |= *key == "advertised.listeners" && is_only_localhost(&entry.value);
         }
         is_stated && self.config.broker_id.get() == 1
     }
+}
+
+fn is_only_localhost(listeners: &str) -> bool {
+    matches!(
+        listeners.trim().split_once("://"),
+        Some((_, "localhost:9092" | "127.0.0.1:9092"))
+    )
 }
 
 #[cfg(test)]
@@ -84,5 +93,16 @@ mod tests {
         }
         assert!(warnings("num.partitions", "1").is_err());
         assert!(ConfigLayers::new().flag(CONNECT, "zookeeper:2181").is_err());
+    }
+
+    #[test]
+    fn a_broker_that_no_other_could_reach_ignores_zookeeper() {
+        let advertising = |listeners| warnings("advertised.listeners", listeners);
+        let alone = advertising("PLAINTEXT://localhost:9092").unwrap();
+        assert!(alone.contains("a cluster of its own"));
+        for listeners in ["PLAINTEXT://kafka:9092", "PLAINTEXT://localhost:9093"] {
+            let result = advertising(listeners);
+            assert!(matches!(result, Err(ConfigError::Unsupported { .. })));
+        }
     }
 }
