@@ -6,6 +6,8 @@ mod cluster;
 mod configs;
 mod group_offsets;
 mod groups;
+mod mirror_append;
+mod mirrors;
 mod moves;
 mod nodes;
 mod partitions;
@@ -14,6 +16,7 @@ mod remote;
 mod replicas;
 mod security;
 mod shards;
+mod share_groups;
 mod transactions;
 
 use std::collections::HashMap;
@@ -40,13 +43,15 @@ pub use corelog_protocol::native::{
     TopicDescription, TopicOnDisk, TopicReplicas, TopicSelector, UnmetRule,
 };
 pub use corelog_protocol::native::{
-    DescribeRemoteLogsResponse as RemoteLogs, DroppedRemoteLog, RemotePartition,
-    RestoreTopicRequest as RestoreTopic, TieredTopic,
+    DescribeRemoteLogsResponse as RemoteLogs, DroppedRemoteLog, Mirror, MirrorAppended, NewMirror,
+    RemotePartition, RestoreTopicRequest as RestoreTopic, TieredTopic,
 };
 pub use groups::{GroupDescription, GroupMember, GroupStandbys};
+pub use mirror_append::MirrorAppend;
 pub use moves::{Drain, ElectionKind, MoveResult};
 pub use records::FetchedBatches;
 pub use replicas::{Disk, Replicas};
+pub use share_groups::{ListedShareGroup, ShareGroupDescription, SharePartitionOffset};
 pub use transactions::{TransactionDescription, TransactionFilter};
 
 use crate::cluster::Cluster;

@@ -178,12 +178,14 @@ pub use admin::{
     ControllerAction, CreatedTopic, DeleteUntil, Disk, DiskForecast, Drain, DroppedRemoteLog,
     Election, ElectionKind, FetchedBatches, GroupDescription, GroupKind, GroupMember,
     GroupStandbys, GroupState, GrowingPartition, GrowingTopic, HistogramBucket, ListedGroup,
-    ListedTransaction, Metric, MetricHistogram, MorePartitions, MoveResult, NewTopic,
-    NodeDescription, NodeSetting, NodeTrouble, OffsetQuery, PartitionDamage, PartitionDescription,
-    PartitionReplicas, PinChange, PinnedPartitions, ProducerDescription, Quarantine, QuorumMember,
-    Reassignment, RegisteredBroker, RemoteLogs, RemotePartition, ReplicaLog, Replicas,
-    RestoreTopic, ShardDescription, TieredTopic, TopicDescription, TopicListing, TopicOnDisk,
-    TopicReplicas, TopicSelector, TransactionDescription, TransactionFilter, UnmetRule,
+    ListedShareGroup, ListedTransaction, Metric, MetricHistogram, Mirror, MirrorAppend,
+    MirrorAppended, MorePartitions, MoveResult, NewMirror, NewTopic, NodeDescription, NodeSetting,
+    NodeTrouble, OffsetQuery, PartitionDamage, PartitionDescription, PartitionReplicas, PinChange,
+    PinnedPartitions, ProducerDescription, Quarantine, QuorumMember, Reassignment,
+    RegisteredBroker, RemoteLogs, RemotePartition, ReplicaLog, Replicas, RestoreTopic,
+    ShardDescription, ShareGroupDescription, SharePartitionOffset, TieredTopic, TopicDescription,
+    TopicListing, TopicOnDisk, TopicReplicas, TopicSelector, TransactionDescription,
+    TransactionFilter, UnmetRule,
 };
 // For corelog-streams.
 #[doc(hidden)]

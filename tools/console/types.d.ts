@@ -208,6 +208,7 @@ interface GroupPartition extends TopicPartition {
   start: Int64 | null;
   end: Int64 | null;
   lag: Int64 | null;
+  members: Figure;
   client_id: string | null;
   next_unread_at: Figure;
 }

@@ -1,5 +1,7 @@
 //! `corelog group` and `corelog consume --group`, against a real broker.
 
+mod share;
+
 use std::process::Output;
 
 use corelog_harness::signal;

@@ -1,13 +1,14 @@
-//! Describes and alters topic and broker configs.
+//! Describes and alters the configs of topics, brokers and groups.
 
 use corelog_protocol::native::{
     AlterBrokerConfigsRequest, AlterTopic, AlterTopicConfigsRequest, ApiKey,
-    ConfigResourceDescription, DescribeConfigsRequest,
+    ConfigResourceDescription, DescribeConfigsRequest, ShareGroupsAction,
 };
 use corelog_protocol::{BrokerId, ErrorCode};
 
 use super::calls::OneBroker;
 use super::cluster;
+use super::share_groups::{checked, request_for};
 use super::{
     Admin, ConfigChange, ConfigDescription, ConfigResource, ConfigResourceKind, RetrySafety,
     check_error, missing,
@@ -67,6 +68,35 @@ impl Admin {
             Some(id) => cluster::check_error(id, code, message),
             None => cluster::check_cluster_error(ApiKey::AlterBrokerConfigs, code, message),
         }
+    }
+
+    /// Alters the configs of one group atomically. The group may be of any kind, and need not exist.
+    ///
+    /// # Errors
+    /// A change is rejected, or `default.api.timeout.ms` expires.
+    pub async fn alter_group_configs(
+        &self,
+        group: &str,
+        changes: &[ConfigChange],
+    ) -> Result<(), AdminError> {
+        let mut request = request_for(group, ShareGroupsAction::AlterConfigs);
+        request.changes = changes.to_vec();
+        let response = self.call("altering a group", &request, RetrySafety::Idempotent);
+        checked(response.await?, group).map(drop)
+    }
+
+    /// Describes the configs of one group, which need not exist. Those that are set for the group
+    /// itself have the source [`Topic`](super::ConfigSource::Topic).
+    ///
+    /// # Errors
+    /// The request is rejected, or `default.api.timeout.ms` expires.
+    pub async fn describe_group_configs(
+        &self,
+        group: &str,
+    ) -> Result<Vec<ConfigDescription>, AdminError> {
+        let request = request_for(group, ShareGroupsAction::DescribeConfigs);
+        let response = self.call("describing settings", &request, RetrySafety::AlwaysSafe);
+        Ok(checked(response.await?, group)?.configs)
     }
 
     /// Describes topic and broker configs: value, source, default, type and documentation. Results

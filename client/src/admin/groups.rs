@@ -80,8 +80,8 @@ pub struct GroupStandbys {
 }
 
 impl Admin {
-    /// Lists the groups on all live brokers, sorted by name. Groups whose coordinator is offline
-    /// are omitted.
+    /// Lists the consumer groups on all live brokers, sorted by name. Groups whose coordinator is
+    /// offline are omitted.
     ///
     /// # Errors
     /// A broker rejects the request, or does not respond within `default.api.timeout.ms`.
@@ -156,7 +156,7 @@ impl Admin {
     }
 
     /// Resolves the topic ids in current and target assignments to names. Omits deleted topics.
-    async fn names_of(
+    pub(super) async fn names_of(
         &self,
         action: &'static str,
         members: &[messages::GroupMember],
@@ -181,7 +181,7 @@ impl Admin {
             .collect())
     }
 
-    /// Deletes empty groups and their committed offsets.
+    /// Deletes empty consumer groups or share groups, and their offsets.
     ///
     /// # Errors
     /// Per group: it does not exist or has members, or `default.api.timeout.ms` expires.
@@ -250,7 +250,7 @@ impl Admin {
 }
 
 impl GroupMember {
-    fn named(member: messages::GroupMember, names: &HashMap<TopicId, Arc<str>>) -> Self {
+    pub(super) fn named(member: messages::GroupMember, names: &HashMap<TopicId, Arc<str>>) -> Self {
         Self {
             member_id: member.member_id,
             instance_id: member.instance_id,
@@ -301,7 +301,7 @@ pub(super) fn check_group_error(
     })
 }
 
-fn missing_group(action: &'static str, group: &str) -> AdminError {
+pub(super) fn missing_group(action: &'static str, group: &str) -> AdminError {
     AdminError::IncompleteAnswer {
         action,
         what: format!("group {group}"),

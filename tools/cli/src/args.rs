@@ -65,12 +65,12 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: TopicCommand,
     },
-    /// Show and change the settings of topics and brokers.
+    /// Show and change the settings of topics, brokers and groups.
     Config {
         #[command(subcommand)]
         command: ConfigCommand,
     },
-    /// List, describe and delete consumer groups, and reset their offsets.
+    /// List, describe and delete consumer groups and share groups, and reset their offsets.
     Group {
         #[command(subcommand)]
         command: GroupCommand,
@@ -294,6 +294,9 @@ pub(crate) struct ConfigOwner {
     /// A broker, by its id.
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
     pub(crate) broker: Option<i32>,
+    /// A consumer group or share group, which need not exist yet.
+    #[arg(long)]
+    pub(crate) group: Option<String>,
     /// The dynamic defaults of all brokers, like Kafka's --entity-default.
     #[arg(long)]
     pub(crate) cluster: bool,

@@ -1,4 +1,4 @@
-//! `corelog config`: describes and alters the settings of topics and brokers.
+//! `corelog config`: describes and alters the settings of topics, brokers and groups.
 
 mod owner;
 
@@ -45,7 +45,7 @@ async fn carry_out(
             alter(admin, owner.into(), changes.collect(), format).await?;
         }
         ConfigCommand::Unset { owner, names } => {
-            if owner.topic.is_none() {
+            if owner.broker.is_some() || owner.cluster {
                 check_dynamic(admin, names).await?;
             }
             let changes = names.iter().map(|name| ConfigChange {
@@ -83,7 +83,7 @@ async fn describe(
     let mut settings = owner.settings(admin).await?;
     settings.retain(|setting| all || setting.source != ConfigSource::Default);
     let cluster_wide = match owner {
-        Owner::Topic(_) => Vec::new(),
+        Owner::Topic(_) | Owner::Group(_) => Vec::new(),
         // An older broker cannot list them.
         Owner::Broker(_) => Owner::Cluster.settings(admin).await.unwrap_or_default(),
         Owner::Cluster => settings.clone(),
@@ -93,7 +93,7 @@ async fn describe(
             is_cluster_wide: cluster_wide
                 .iter()
                 .any(|it| it.name == setting.name && it.value == setting.value),
-            ..setting.into()
+            ..Setting::of(owner, setting)
         }
     }));
     output::print(format, &settings, |out| {
@@ -125,7 +125,7 @@ async fn get(
             Ok(listed) => listed.clone(),
             Err(unknown) => owner.unlisted(admin, name).await?.ok_or(unknown)?,
         };
-        settings.push(Setting::from(setting));
+        settings.push(Setting::of(owner, setting));
     }
     output::print(format, &settings, |out| {
         settings
@@ -149,6 +149,18 @@ fn tabulate(settings: &[Setting], out: &mut TextWriter) -> io::Result<()> {
 }
 
 impl Setting {
+    fn of(owner: Owner<'_>, setting: ConfigDescription) -> Self {
+        // The protocol has one source for what a topic or a group sets itself.
+        let source = match (owner, setting.source) {
+            (Owner::Group(_), ConfigSource::Topic) => "group",
+            (_, source) => source_name(source),
+        };
+        Self {
+            source,
+            ..setting.into()
+        }
+    }
+
     fn shown_source(&self) -> &'static str {
         match self.is_cluster_wide {
             true => "cluster",
@@ -225,6 +237,7 @@ async fn alter(
 ) -> anyhow::Result<()> {
     match owner {
         Owner::Topic(topic) => alter_topic(admin, topic, &changes).await?,
+        Owner::Group(group) => admin.alter_group_configs(group, &changes).await?,
         Owner::Broker(id) => admin.alter_broker_configs(Some(id), &changes).await?,
         Owner::Cluster => admin.alter_broker_configs(None, &changes).await?,
     }

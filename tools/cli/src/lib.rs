@@ -30,8 +30,8 @@ use std::process::ExitCode;
 
 use clap::FromArgMatches;
 use corelog_cli_core::{
-    admin, audit, block_on, bootstrap, confirmation, consume, duration, existing, interrupt,
-    is_usage, log, logging, moment, output, produce, reassign, replicas, table, tiers,
+    admin, audit, block_on, bootstrap, confirmation, consume, duration, existing, groups,
+    interrupt, is_usage, log, logging, moment, output, produce, reassign, replicas, table, tiers,
 };
 use corelog_telemetry::printable::Printable;
 use futures_util::future::LocalBoxFuture;

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::admin::{connect, watched};
 use crate::args::{Format, Global};
-use crate::{confirmation, group, output};
+use crate::{confirmation, groups, output};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum StreamsCommand {
@@ -117,7 +117,7 @@ async fn stopped_members(
 ) -> anyhow::Result<Option<Vec<GroupMember>>> {
     let id = arguments.application_id.as_str();
     let members = match admin.describe_groups(&[id]).await.remove(0) {
-        Err(error) if group::is_unknown(&error) => return Ok(None),
+        Err(error) if groups::is_unknown(&error) => return Ok(None),
         described => described?.members,
     };
     if let Some(member) = members.iter().find(|it| it.epoch >= 0 && !arguments.force) {

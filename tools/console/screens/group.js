@@ -28,14 +28,17 @@ export function groupScreen(name) {
 function lagTab({ group, members, partitions }) {
   const unread = partitions.rows.flatMap((it) => it.next_unread_at ?? []);
   const oldest = unread.length ? Math.min(...unread) : null;
+  const isShare = group.kind === "share";
+  /** @param {GroupPartition} it */
+  const client = (it) =>
+    it.client_id == null ? quiet(members ? "unassigned" : UNKNOWN) : visible(it.client_id);
   const list = table({ label: "Partitions", rows: partitions.rows, key: partitionName }, [
     { title: "Partition", cell: (it) => partitionLink(it, it.lag === "0" ? null : it.committed) },
+    isShare
+      ? { title: "Members", kind: "number", cell: (it) => count(it.members) }
+      : { title: "Client", cell: client },
     {
-      title: "Client",
-      cell: (it) => (it.client_id == null ? quiet(members ? "unassigned" : UNKNOWN) : visible(it.client_id)),
-    },
-    {
-      title: "Committed",
+      title: isShare ? "Start offset" : "Committed",
       kind: "number",
       cell: (it) => (group.error ? count(it.committed) : committedOffset(it)),
     },

@@ -11,7 +11,7 @@ use tokio::sync::OnceCell;
 
 use crate::admin::watched;
 use crate::args::Format;
-use crate::output;
+use crate::{groups, output};
 
 /// Lookup attempts for a missing topic: a new topic may not have reached every broker yet.
 const LOOKS: usize = 3;
@@ -101,7 +101,7 @@ impl<'a> NameCache<'a> {
 
     async fn nearest_group(&self, group: &str) -> Option<&str> {
         let list = async || {
-            let groups = self.admin.list_groups().await.unwrap_or_default();
+            let groups = groups::list(self.admin).await.unwrap_or_default();
             groups.into_iter().map(|group| group.group).collect()
         };
         let groups = self.groups.get_or_init(list).await;

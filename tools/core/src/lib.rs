@@ -16,6 +16,7 @@ pub mod consume;
 pub mod duration;
 mod escapes;
 pub mod existing;
+pub mod groups;
 pub mod interrupt;
 mod json_record;
 mod json_text;

@@ -1,4 +1,4 @@
-//! The owner of settings: a topic, a broker or the cluster.
+//! The owner of settings: a topic, a group, a broker or the cluster.
 
 use std::fmt;
 
@@ -12,15 +12,17 @@ use crate::args::ConfigOwner;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Owner<'a> {
     Topic(&'a str),
+    Group(&'a str),
     Broker(BrokerId),
     Cluster,
 }
 
 impl Owner<'_> {
-    /// All settings of a topic or a broker; of the cluster, those that are set.
+    /// All settings of a topic, a group or a broker; of the cluster, those that are set.
     pub(super) async fn settings(self, admin: &Admin) -> anyhow::Result<Vec<ConfigDescription>> {
         let resource = match self {
             Self::Topic(topic) => ConfigResource::topic(topic),
+            Self::Group(group) => return Ok(admin.describe_group_configs(group).await?),
             Self::Broker(id) => ConfigResource::broker(id),
             Self::Cluster => ConfigResource::cluster_defaults(),
         };
@@ -68,6 +70,7 @@ impl Owner<'_> {
         }
         let kind = match self {
             Self::Topic(_) => "topic",
+            Self::Group(_) => "group",
             Self::Broker(_) => "broker",
             Self::Cluster => {
                 bail!("`{name}` is not set for the cluster: `--broker ID` shows a broker's value")
@@ -85,11 +88,12 @@ impl Owner<'_> {
 
 impl<'a> From<&'a ConfigOwner> for Owner<'a> {
     fn from(flags: &'a ConfigOwner) -> Self {
-        match (&flags.topic, flags.broker, flags.cluster) {
+        match (&flags.topic, &flags.group, flags.broker, flags.cluster) {
             (Some(topic), ..) => Self::Topic(topic),
-            (_, Some(id), _) => Self::Broker(BrokerId::new(id)),
+            (_, Some(group), ..) => Self::Group(group),
+            (.., Some(id), _) => Self::Broker(BrokerId::new(id)),
             (.., true) => Self::Cluster,
-            _ => unreachable!("the command line names one of the three"),
+            _ => unreachable!("the command line names one of them"),
         }
     }
 }
@@ -98,6 +102,7 @@ impl fmt::Display for Owner<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Topic(topic) => f.write_str(topic),
+            Self::Group(group) => write!(f, "group {group}"),
             Self::Broker(id) => write!(f, "broker {id}"),
             Self::Cluster => f.write_str("cluster defaults"),
         }

@@ -19,6 +19,8 @@ pub(crate) enum GroupCommand {
         state: Vec<String>,
     },
     /// Show members, partitions, committed offsets and lag of groups.
+    ///
+    /// In JSON, `committed` holds a share group's start offset.
     Describe {
         /// The groups' names [default: all].
         names: Vec<String>,
@@ -30,6 +32,8 @@ pub(crate) enum GroupCommand {
         names: Vec<String>,
     },
     /// Delete a group's committed offsets for topics that it is not subscribed to.
+    ///
+    /// A share group must be empty, and forgets only whole topics.
     DeleteOffsets {
         /// The group's name.
         group: String,
@@ -39,7 +43,8 @@ pub(crate) enum GroupCommand {
     },
     /// Preview new offsets for an empty group, and commit them with --execute.
     ///
-    /// An offset outside the log is clamped to the log's start or end.
+    /// An offset outside the log is clamped to the log's start or end. A share group forgets which
+    /// records of these partitions it has delivered and acknowledged.
     ResetOffsets(ResetArguments),
 }
 
@@ -51,6 +56,9 @@ pub(crate) struct ResetArguments {
     pub(crate) of: ResetScope,
     #[command(flatten)]
     pub(crate) to: ResetTo,
+    /// If the group does not exist, make a share group and not a consumer group.
+    #[arg(long)]
+    pub(crate) share: bool,
     /// Commit the new offsets instead of only showing them.
     #[arg(long)]
     pub(crate) execute: bool,

@@ -1,4 +1,4 @@
-//! `corelog group describe`: shows a consumer group's members, offsets and lag.
+//! `corelog group describe`: shows a group's members, offsets and lag.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -7,16 +7,17 @@ use std::process::ExitCode;
 use anyhow::anyhow;
 use corelog_client::{
     Admin, AdminError, CommittedOffset, ConsumeError, GroupDescription, GroupMember, Offset,
-    OffsetQuery, TopicPartition,
+    OffsetQuery, ShareGroupDescription, TopicPartition,
 };
 use corelog_collections::InsertAll;
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
 
-use super::{kind_name, state_name};
+use super::state_name;
 use crate::args::Format;
 use crate::cluster::AWAY;
 use crate::existing;
+use crate::groups::{self, Description, Kind};
 use crate::output::{self, TextWriter};
 use crate::replicas::records_between;
 use crate::table::Table;
@@ -59,6 +60,7 @@ struct Member {
 pub(crate) struct Progress {
     pub(crate) topic: String,
     pub(crate) partition: i32,
+    /// A share group's start offset stands here too.
     pub(crate) committed: Option<i64>,
     leader_epoch: Option<i32>,
     metadata: Option<String>,
@@ -75,15 +77,17 @@ pub(super) async fn run(
 ) -> anyhow::Result<ExitCode> {
     let all: Vec<String>;
     let names = if names.is_empty() {
-        let groups = admin.list_groups().await?;
+        let groups = groups::list(admin).await?;
         all = groups.into_iter().map(|group| group.group).collect();
         &all
     } else {
         names
     };
-    let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let results = stream::iter(admin.describe_groups(&names).await)
-        .map(async |described| progress_of(admin, described?).await)
+    let results = stream::iter(names)
+        .map(async |name| match groups::describe(admin, name).await? {
+            Description::Consumer(group) => progress_of(admin, group).await,
+            Description::Share(group) => share_progress_of(admin, group).await,
+        })
         .buffered(GROUPS_AT_ONCE)
         .collect::<Vec<_>>()
         .await;
@@ -116,33 +120,14 @@ pub(crate) async fn progress_of(
         .insert_all();
     let partitions: BTreeSet<&TopicPartition> =
         committed.keys().chain(owners.keys().copied()).insert_all();
-    let away = leaderless(admin, &partitions).await?;
-    let queries: Vec<(TopicPartition, OffsetQuery)> = partitions
-        .iter()
-        .filter(|partition| !away.contains(partition))
-        .map(|partition| ((*partition).clone(), OffsetQuery::Latest))
-        .collect();
-    let mut ends = admin.list_offsets_each(&queries).await;
-    let mut offsets = Vec::with_capacity(partitions.len());
-    let mut unknown: Vec<String> = away.iter().map(|it| format!("{it}: {AWAY}")).collect();
-    for partition in partitions {
-        let end = match ends.remove(partition) {
-            Some(Ok(end)) => end.map(|end| end.offset),
-            // Deleted a moment ago.
-            Some(Err(ConsumeError::NoSuchPartition { .. })) => continue,
-            // The other partitions can still be reported.
-            Some(Err(error)) => {
-                unknown.push(error.to_string());
-                None
-            }
-            None => None,
-        };
-        let committed = committed.get(partition);
+    let ends = Ends::fetch(admin, partitions).await?;
+    let offsets = Vec::from_iter(ends.offsets.iter().map(|(partition, end)| {
         let owner = owners.get(partition).copied();
-        offsets.push(Progress::new(partition, committed, end, owner));
-    }
+        Progress::new(partition, committed.get(partition), *end, owner)
+    }));
+    let unknown = ends.error(&group.group);
     let described = Described {
-        kind: kind_name(group.kind),
+        kind: Kind::Consumer(group.kind).name(),
         state: state_name(group.state),
         epoch: group.epoch,
         assignment_epoch: group.assignment_epoch,
@@ -154,11 +139,86 @@ pub(crate) async fn progress_of(
         members: group.members.into_iter().map(Member::from).collect(),
         group: group.group,
     };
-    let unknown = unknown.first().map(|first| {
-        let (group, count) = (&described.group, unknown.len());
-        anyhow!("group {group}: the end offset of {count} partitions is not known: {first}")
-    });
     Ok((described, unknown))
+}
+
+/// Like [`progress_of`]. The broker reports the lag, which omits the finished records behind a
+/// start offset.
+async fn share_progress_of(
+    admin: &Admin,
+    group: ShareGroupDescription,
+) -> Result<(Described, Option<anyhow::Error>), AdminError> {
+    let assigned = group.members.iter().flat_map(|it| &it.assigned);
+    let ends = Ends::fetch(admin, group.offsets.keys().chain(assigned).insert_all()).await?;
+    let offsets = Vec::from_iter(ends.offsets.iter().map(|(partition, end)| {
+        let known = group.offsets.get(partition);
+        Progress {
+            committed: known.map(|it| it.start_offset.get()),
+            lag: known.and_then(|it| it.lag),
+            ..Progress::new(partition, None, *end, None)
+        }
+    }));
+    let unknown = ends.error(&group.group);
+    let described = Described {
+        kind: Kind::Share.name(),
+        state: state_name(group.state),
+        epoch: group.epoch,
+        assignment_epoch: group.epoch,
+        assignor: String::new(),
+        coordinator_broker: group.coordinator.0.get(),
+        coordinator_shard: group.coordinator.1.get(),
+        lag: offsets.iter().map(|it| it.lag).sum(),
+        offsets,
+        members: group.members.into_iter().map(Member::from).collect(),
+        group: group.group,
+    };
+    Ok((described, unknown))
+}
+
+/// The end offsets of a group's partitions.
+struct Ends<'a> {
+    offsets: Vec<(&'a TopicPartition, Option<Offset>)>,
+    /// The reason for each offset that is `None`.
+    unknown: Vec<String>,
+}
+
+impl<'a> Ends<'a> {
+    async fn fetch(
+        admin: &Admin,
+        partitions: BTreeSet<&'a TopicPartition>,
+    ) -> Result<Self, AdminError> {
+        let away = leaderless(admin, &partitions).await?;
+        let queries: Vec<(TopicPartition, OffsetQuery)> = partitions
+            .iter()
+            .filter(|partition| !away.contains(partition))
+            .map(|partition| ((*partition).clone(), OffsetQuery::Latest))
+            .collect();
+        let mut ends = admin.list_offsets_each(&queries).await;
+        let mut offsets = Vec::with_capacity(partitions.len());
+        let mut unknown: Vec<String> = away.iter().map(|it| format!("{it}: {AWAY}")).collect();
+        for partition in partitions {
+            let end = match ends.remove(partition) {
+                Some(Ok(end)) => end.map(|end| end.offset),
+                // Deleted a moment ago.
+                Some(Err(ConsumeError::NoSuchPartition { .. })) => continue,
+                // The other partitions can still be reported.
+                Some(Err(error)) => {
+                    unknown.push(error.to_string());
+                    None
+                }
+                None => None,
+            };
+            offsets.push((partition, end));
+        }
+        Ok(Self { offsets, unknown })
+    }
+
+    fn error(&self, group: &str) -> Option<anyhow::Error> {
+        let (first, count) = (self.unknown.first()?, self.unknown.len());
+        Some(anyhow!(
+            "group {group}: the end offset of {count} partitions is not known: {first}"
+        ))
+    }
 }
 
 /// The partitions without a leader, whose end offsets are not waited for.
@@ -261,21 +321,36 @@ impl Described {
             table.write(out, "  ")?;
         }
         if !self.offsets.is_empty() {
-            let mut table =
-                Table::new(&["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"]);
-            for offset in &self.offsets {
-                table.row([
-                    offset.topic.clone(),
-                    offset.partition.to_string(),
-                    dash(offset.committed),
-                    dash(offset.end),
-                    dash(offset.lag),
-                    dash(offset.member_id.as_ref()),
-                ]);
-            }
-            table.write(out, "  ")?;
+            self.offsets_table().write(out, "  ")?;
         }
         Ok(())
+    }
+
+    fn offsets_table(&self) -> Table {
+        let is_share = self.kind == Kind::Share.name();
+        let mut table = Table::new(match is_share {
+            true => &["TOPIC", "PARTITION", "START", "END", "LAG", "MEMBERS"],
+            false => &["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"],
+        });
+        let mut member_counts = BTreeMap::<&str, usize>::new();
+        for partition in self.members.iter().flat_map(|it| &it.assigned) {
+            *member_counts.entry(partition).or_default() += 1;
+        }
+        for offset in &self.offsets {
+            let partition = format!("{}-{}", offset.topic, offset.partition);
+            table.row([
+                offset.topic.clone(),
+                offset.partition.to_string(),
+                dash(offset.committed),
+                dash(offset.end),
+                dash(offset.lag),
+                match is_share {
+                    true => member_counts.get(&*partition).unwrap_or(&0).to_string(),
+                    false => dash(offset.member_id.as_ref()),
+                },
+            ]);
+        }
+        table
     }
 }
 

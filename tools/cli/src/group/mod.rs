@@ -1,24 +1,29 @@
-//! `corelog group`: lists, describes and deletes consumer groups, and manages their offsets.
+//! `corelog group`: lists, describes and deletes consumer groups and share groups, and manages
+//! their offsets.
 
 pub(crate) mod arguments;
 pub(crate) mod describe;
+pub(crate) mod offsets;
 pub(crate) mod reset;
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::bail;
-use corelog_client::{Admin, AdminError, GroupKind, GroupState, TopicPartition};
+use corelog_client::{Admin, GroupState, TopicPartition};
+use corelog_collections::InsertAll;
 use serde::Serialize;
 
 use crate::admin::connect;
 use crate::args::{Format, Global};
 use crate::cluster::AWAY;
 use crate::existing;
+use crate::groups;
 use crate::output;
 use crate::replicas::CONSUMER_OFFSETS;
 use crate::table::Table;
 use arguments::{GroupCommand, Scope};
+use offsets::GroupOffsets;
 
 /// The states as the command line names them.
 pub(crate) const STATES: [(&str, GroupState); 7] = [
@@ -59,13 +64,6 @@ pub(crate) fn state_name(state: GroupState) -> &'static str {
         .unwrap_or_else(|| unreachable!("every state has a name"))
 }
 
-pub(crate) fn kind_name(kind: GroupKind) -> &'static str {
-    match kind {
-        GroupKind::Consumer => "consumer",
-        GroupKind::Classic => "classic",
-    }
-}
-
 #[derive(Serialize)]
 struct Listed {
     group: String,
@@ -74,13 +72,12 @@ struct Listed {
 }
 
 async fn list(admin: &Admin, states: &[String], format: Format) -> anyhow::Result<ExitCode> {
-    let mut groups: Vec<Listed> = admin
-        .list_groups()
+    let mut groups: Vec<Listed> = groups::list(admin)
         .await?
         .into_iter()
         .map(|group| Listed {
             group: group.group,
-            kind: kind_name(group.kind),
+            kind: group.kind.name(),
             state: state_name(group.state),
         })
         .collect();
@@ -145,11 +142,13 @@ async fn delete_offsets(
     topics: &[Scope],
     format: Format,
 ) -> anyhow::Result<ExitCode> {
-    // Report a mistyped name as an unknown group.
-    for described in admin.describe_groups(&[group]).await {
-        described?;
+    let found = GroupOffsets::of_existing(admin, group).await?;
+    if found.is_share && topics.iter().any(|it| it.partitions.is_some()) {
+        bail!(
+            "group {group} is a share group, which forgets only whole topics: name no partitions"
+        );
     }
-    let committed = admin.group_offsets(group).await?;
+    let committed = found.offsets;
     let mut partitions: BTreeSet<TopicPartition> = BTreeSet::new();
     for scope in topics {
         let wanted: Vec<TopicPartition> = match scope.named() {
@@ -175,7 +174,15 @@ async fn delete_offsets(
         }
         partitions.extend(wanted);
     }
-    let outcomes = admin.delete_group_offsets(group, &partitions).await?;
+    let outcomes = if found.is_share {
+        let topics: BTreeSet<&str> = topics.iter().map(|it| it.topic.as_str()).insert_all();
+        admin
+            .delete_share_group_offsets(group, &Vec::from_iter(topics))
+            .await?;
+        partitions.iter().map(|it| (it.clone(), Ok(()))).collect()
+    } else {
+        admin.delete_group_offsets(group, &partitions).await?
+    };
     let (forgotten, failures) = output::split(partitions.iter().map(|partition| {
         outcomes[partition].clone().map(|()| DeletedOffset {
             topic: &partition.topic,
@@ -190,10 +197,4 @@ async fn delete_offsets(
         Ok(())
     });
     output::finish(printed, code)
-}
-
-/// True for a group that the cluster does not know.
-pub(crate) fn is_unknown(error: &AdminError) -> bool {
-    matches!(error, AdminError::Group { code, .. }
-        if *code == corelog_client::ErrorCode::GroupIdNotFound)
 }

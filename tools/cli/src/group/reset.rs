@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use super::arguments::{ResetArguments, ResetScope, Target};
 use super::describe::dash;
-use super::is_unknown;
+use super::offsets::GroupOffsets;
 use crate::args::Format;
 use crate::existing;
 use crate::output;
@@ -47,7 +47,12 @@ pub(super) async fn run(
     format: Format,
 ) -> anyhow::Result<ExitCode> {
     let group = arguments.group.as_str();
-    let members = members_of(admin, group).await?;
+    let mut found = GroupOffsets::fetch(admin, group).await?;
+    let members = found.members;
+    if arguments.share && members.is_some() && !found.is_share {
+        bail!("group {group} is a consumer group: choose another name, or delete it first");
+    }
+    found.is_share |= arguments.share;
     if let Some(members @ 1..) = members
         && arguments.execute
     {
@@ -57,9 +62,9 @@ pub(super) async fn run(
             count(members, "member")
         );
     }
-    let mut offsets = plan(admin, group, &arguments.of, arguments.to.target()).await?;
+    let mut offsets = plan(admin, &found, &arguments.of, arguments.to.target()).await?;
     let failures = match arguments.execute {
-        true => commit(admin, group, &mut offsets).await?,
+        true => commit(admin, &found, &mut offsets).await?,
         false => Vec::new(),
     };
     let plan = Plan {
@@ -69,25 +74,33 @@ pub(super) async fn run(
         offsets,
     };
     let code = existing::report(admin, &failures, format).await;
-    output::finish(plan.print(members.unwrap_or(0), format), code)
+    output::finish(plan.print(&found, format), code)
 }
 
 /// Commits a plan. Removes the offsets that failed from it, and returns their errors.
 pub(crate) async fn commit(
     admin: &Admin,
-    group: &str,
+    found: &GroupOffsets<'_>,
     offsets: &mut Vec<Reset>,
 ) -> Result<Vec<AdminError>, AdminError> {
     let mut failures = Vec::new();
-    let wanted: BTreeMap<_, _> = offsets
-        .iter()
-        .map(|reset| {
-            let index = PartitionIndex::new(reset.partition);
-            let offset = CommittedOffset::from(Offset::new(reset.offset));
-            (TopicPartition::new(reset.topic.as_str(), index), offset)
-        })
+    let wanted = offsets.iter().map(|reset| {
+        let index = PartitionIndex::new(reset.partition);
+        (
+            TopicPartition::new(reset.topic.as_str(), index),
+            Offset::new(reset.offset),
+        )
+    });
+    if found.is_share {
+        admin
+            .alter_share_group_offsets(found.group, &wanted.insert_all())
+            .await?;
+        return Ok(failures);
+    }
+    let wanted: BTreeMap<_, _> = wanted
+        .map(|(partition, offset)| (partition, CommittedOffset::from(offset)))
         .insert_all();
-    let outcomes = admin.alter_group_offsets(group, &wanted).await?;
+    let outcomes = admin.alter_group_offsets(found.group, &wanted).await?;
     // Both are in the order of the partitions.
     let mut done = wanted.keys().map(|partition| match &outcomes[partition] {
         Ok(()) => true,
@@ -103,16 +116,15 @@ pub(crate) async fn commit(
 /// The offsets that a reset would commit, sorted by partition.
 pub(crate) async fn plan(
     admin: &Admin,
-    group: &str,
+    found: &GroupOffsets<'_>,
     scope: &ResetScope,
     target: Target,
 ) -> anyhow::Result<Vec<Reset>> {
-    let committed = admin.group_offsets(group).await?;
-    let partitions = partitions_of(admin, group, scope, &committed).await?;
+    let partitions = partitions_of(admin, found.group, scope, &found.offsets).await?;
     let bounds = Bounds::ask(admin, &partitions, target).await?;
     let mut offsets = Vec::with_capacity(partitions.len());
     for partition in &partitions {
-        let committed = committed.get(partition).map(|committed| committed.offset);
+        let committed = found.offsets.get(partition).copied();
         let wanted = bounds.wanted(partition, target, committed)?;
         let offset = bounds.clamp(partition, wanted);
         offsets.push(Reset {
@@ -127,9 +139,10 @@ pub(crate) async fn plan(
 }
 
 impl Plan<'_> {
-    fn print(&self, members: usize, format: Format) -> anyhow::Result<()> {
+    fn print(&self, found: &GroupOffsets<'_>, format: Format) -> anyhow::Result<()> {
         output::print(format, self, |out| {
-            let mut table = Table::new(&["TOPIC", "PARTITION", "COMMITTED", "NEW"]);
+            let old = if found.is_share { "START" } else { "COMMITTED" };
+            let mut table = Table::new(&["TOPIC", "PARTITION", old, "NEW"]);
             for reset in &self.offsets {
                 let clamped = if reset.clamped {
                     " (the nearest in the log)"
@@ -155,7 +168,7 @@ impl Plan<'_> {
                 )?;
             }
             writeln!(out, "dry run: nothing was committed, --execute does it")?;
-            if members > 0 {
+            if let Some(members @ 1..) = found.members {
                 let members = count(members, "member");
                 writeln!(out, "group {} has {members}: stop them before", self.group)?;
             }
@@ -169,23 +182,12 @@ fn count(number: usize, what: &str) -> String {
     format!("{number} {what}{plural}")
 }
 
-/// How many members a group has; `None` if there is no such group.
-pub(crate) async fn members_of(admin: &Admin, group: &str) -> anyhow::Result<Option<usize>> {
-    let described = admin.describe_groups(&[group]).await;
-    match described.into_iter().next() {
-        Some(Ok(group)) => Ok(Some(group.members.len())),
-        Some(Err(error)) if is_unknown(&error) => Ok(None),
-        Some(Err(error)) => Err(error.into()),
-        None => bail!("the broker described no group"),
-    }
-}
-
 /// The selected partitions, sorted and deduplicated.
 async fn partitions_of(
     admin: &Admin,
     group: &str,
     scope: &ResetScope,
-    committed: &BTreeMap<TopicPartition, CommittedOffset>,
+    committed: &BTreeMap<TopicPartition, Offset>,
 ) -> anyhow::Result<Vec<TopicPartition>> {
     if scope.all_topics {
         if committed.is_empty() {

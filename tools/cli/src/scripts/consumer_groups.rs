@@ -11,7 +11,9 @@ use super::Script;
 use super::session::{API_TIMEOUT, Bootstrap, Session};
 use crate::group::arguments::{ResetScope, ResetTo};
 use crate::group::describe::{dash, progress_of};
-use crate::group::{self, is_unknown, reset};
+use crate::group::offsets::GroupOffsets;
+use crate::group::{self, reset};
+use crate::groups::is_unknown;
 use crate::output;
 
 /// List, describe or delete consumer groups, or reset their offsets.
@@ -178,7 +180,7 @@ impl ConsumerGroups {
         }
         let mut rows = Vec::new();
         for (&name, group) in names.iter().zip(admin.describe_groups(names).await) {
-            match group {
+            let members = match group {
                 Ok(group) if !group.members.is_empty() => {
                     print_error(&format!(
                         "Assignments can only be reset if the group '{name}' is inactive, but the \
@@ -188,14 +190,16 @@ impl ConsumerGroups {
                     continue;
                 }
                 Err(error) if !is_unknown(&error) => bail!(error),
-                _ => {}
-            }
-            if self.scope.all_topics && admin.group_offsets(name).await?.is_empty() {
+                Ok(_) => Some(0),
+                Err(_) => None,
+            };
+            let found = GroupOffsets::of_consumers(admin, name, members).await?;
+            if self.scope.all_topics && found.offsets.is_empty() {
                 continue;
             }
-            let mut offsets = reset::plan(admin, name, &self.scope, self.to.target()).await?;
+            let mut offsets = reset::plan(admin, &found, &self.scope, self.to.target()).await?;
             if self.execute
-                && let Some(error) = reset::commit(admin, name, &mut offsets).await?.pop()
+                && let Some(error) = reset::commit(admin, &found, &mut offsets).await?.pop()
             {
                 bail!(error);
             }

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use axum::extract::{Query, State};
-use corelog_client::{Admin, GroupDescription, GroupMember, Offset, TopicPartition};
+use corelog_client::{Admin, GroupMember, Offset, TopicPartition};
 use corelog_collections::{DynSort, InsertAll};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -15,13 +15,15 @@ use super::{ApiError, DETAIL_TIMEOUT, Reply, Shared, exact, sampled};
 use crate::console::history::{Figure, History, Subject};
 use crate::console::sample::groups::{Group, Position};
 use crate::console::sample::topics::{self, Topics};
-use crate::group::{kind_name, state_name};
+use crate::group::state_name;
+use crate::groups::{self, Description, Kind};
 
 const TOPICS_PER_ROW: usize = 8;
 /// The time of a partition's next unread record takes a fetch.
 const MAX_TIMESTAMPS: usize = 64;
 
-type Owners<'a> = BTreeMap<&'a TopicPartition, &'a GroupMember>;
+/// Only a share group assigns a partition to several members.
+type Owners<'a> = BTreeMap<&'a TopicPartition, Vec<&'a GroupMember>>;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -61,7 +63,7 @@ fn row(name: &str, group: &Group, history: &History) -> Value {
     let topics = group.lag_by_topic().map(|(topic, _)| topic);
     json!({
         "group": name,
-        "kind": group.kind.map(kind_name),
+        "kind": group.kind.map(Kind::name),
         "state": group.state.map(state_name),
         "lag": exact(group.lag),
         "spark": history.spark(&Subject::Group(name.into()), Figure::Lag),
@@ -100,7 +102,8 @@ pub(super) async fn describe(
     let timestamps = console.timestamps.get(unread, look_up).await;
 
     let partitions = paging.page(&positions, |it| {
-        let owner = owners.get(&it.partition);
+        let owners = owners.get(&it.partition).map_or(&[][..], Vec::as_slice);
+        let owner = owners.last();
         json!({
             "topic": it.partition.topic,
             "partition": it.partition.partition.get(),
@@ -109,17 +112,18 @@ pub(super) async fn describe(
             "end": exact(it.end),
             "lag": exact(it.lag()),
             "next_unread_at": timestamps.get(&it.partition),
+            "members": described.map(|_| owners.len()),
             "member_id": owner.map(|it| &it.member_id),
             "client_id": owner.map(|it| &it.client_id),
         })
     });
-    let members = described.map(|it| it.members.iter().take(MAX_LIMIT).map(member_row));
+    let members = described.map(|it| it.members().iter().take(MAX_LIMIT).map(member_row));
     let latest = console.sampler.latest();
     let body = json!({
         "group": row(&name, group, &latest.history),
         "topics": positions.iter().map(|it| &it.partition.topic).insert_all::<BTreeSet<_>>(),
-        "assignor": described.map(|it| &it.assignor),
-        "coordinator": described.map(|it| it.coordinator.0.get()),
+        "assignor": described.and_then(Description::assignor),
+        "coordinator": described.map(|it| it.coordinator().0.get()),
         "members": members.map(Value::from_iter),
         "members_error": membership.as_ref().err(),
         "partitions": partitions,
@@ -127,17 +131,20 @@ pub(super) async fn describe(
     sampled(&latest, body)
 }
 
-async fn membership(admin: &Admin, group: &str) -> Result<GroupDescription, String> {
-    let described = timeout(DETAIL_TIMEOUT, admin.describe_groups(&[group])).await;
-    let mut described = described.map_err(|_| "the group's coordinator does not respond")?;
-    described.remove(0).map_err(|it| it.to_string())
+async fn membership(admin: &Admin, group: &str) -> Result<Description, String> {
+    let described = timeout(DETAIL_TIMEOUT, groups::describe(admin, group)).await;
+    let described = described.map_err(|_| "the group's coordinator does not respond")?;
+    described.map_err(|it| it.to_string())
 }
 
-fn owners(group: &GroupDescription) -> Owners<'_> {
-    let members = group.members.iter();
-    members
-        .flat_map(|member| member.assigned.iter().map(move |it| (it, member)))
-        .insert_all()
+fn owners(group: &Description) -> Owners<'_> {
+    let mut owners = Owners::new();
+    for member in group.members() {
+        for partition in &member.assigned {
+            owners.entry(partition).or_default().push(member);
+        }
+    }
+    owners
 }
 
 /// The partitions that are committed or assigned, furthest behind first.

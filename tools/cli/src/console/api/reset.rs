@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 use super::paging::Paging;
 use super::{ApiError, Reply, Shared, exact, reply};
 use crate::group::arguments::{ResetScope, Scope, Target};
-use crate::group::reset::{Reset, members_of, plan};
+use crate::group::offsets::GroupOffsets;
+use crate::group::reset::{Reset, plan};
 use crate::moment::Moment;
 
 #[derive(Deserialize)]
@@ -32,15 +33,15 @@ pub(super) async fn preview(
         }],
         all_topics: false,
     };
-    let members = members_of(&console.admin, &name).await?;
-    let resets = plan(&console.admin, &name, &scope, target).await?;
+    let found = GroupOffsets::fetch(&console.admin, &name).await?;
+    let resets = plan(&console.admin, &found, &scope, target).await?;
     let options = Vec::from_iter(option.split(' ').chain(["--execute"]));
     let command =
         console
             .commands
             .line_for_topic("group reset-offsets", Some(&name), &topic, &options);
     reply(json!({
-        "members": members.unwrap_or(0),
+        "members": found.members.unwrap_or(0),
         "command": command,
         "back": moved(&resets, Ordering::Less),
         "forward": moved(&resets, Ordering::Greater),

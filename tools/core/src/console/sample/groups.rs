@@ -1,4 +1,4 @@
-//! The lag of groups. Each group needs its own OffsetFetch, so in a large cluster they take turns,
+//! The lag of groups. Each group needs its own request, so in a large cluster they take turns,
 //! and keep their figures in between.
 
 use std::cmp::Reverse;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use corelog_client::{
-    Admin, AdminError, CommittedOffset, GroupKind, GroupState, Offset, TopicPartition,
+    Admin, AdminError, CommittedOffset, GroupState, Offset, SharePartitionOffset, TopicPartition,
 };
 use corelog_collections::{DynSort, InsertAll};
 use futures_util::{StreamExt, stream};
@@ -18,6 +18,7 @@ use super::topics::{self, Topics};
 use super::trend::{PastEnds, Trend};
 use crate::console::CALL_TIMEOUT;
 use crate::console::error::ApiError;
+use crate::groups::{self, Kind};
 use crate::replicas::{CONSUMER_OFFSETS, records_between};
 
 /// On average over an interval.
@@ -40,7 +41,7 @@ pub struct Reader {
 
 #[derive(Clone, Default)]
 pub struct Group {
-    pub kind: Option<GroupKind>,
+    pub kind: Option<Kind>,
     pub state: Option<GroupState>,
     /// Sorted by partition.
     pub positions: Arc<[Position]>,
@@ -59,13 +60,20 @@ pub struct Group {
 #[derive(Clone)]
 pub struct Position {
     pub partition: TopicPartition,
+    /// A share group's start offset stands here too.
     pub committed: Option<Offset>,
     /// The high watermark in the round that fetched `committed`.
     pub end: Option<Offset>,
+    lag: Option<u64>,
     past_ends: PastEnds,
 }
 
-type Committed = Result<BTreeMap<TopicPartition, CommittedOffset>, AdminError>;
+enum Offsets {
+    Consumer(BTreeMap<TopicPartition, CommittedOffset>),
+    Share(BTreeMap<TopicPartition, SharePartitionOffset>),
+}
+
+type Committed = Result<Offsets, AdminError>;
 /// The partitions of a group's members, if they were asked for.
 type Assigned = Option<BTreeSet<TopicPartition>>;
 
@@ -80,16 +88,31 @@ pub(super) async fn fetch(admin: &Admin, previous: Option<&Groups>, interval: Du
     let offsets = stream::iter(groups.due(interval))
         .take_while(|_| ready(start.elapsed() < CALL_TIMEOUT))
         .map(async |name| {
-            let (committed, assigned) = tokio::join!(
-                admin.group_offsets(&name),
-                assigned(admin, &name, &groups.by_name[&name])
-            );
+            let (committed, assigned) = fetch_group(admin, &name, &groups.by_name[&name]).await;
             (name, committed, assigned)
         })
         .buffer_unordered(CONCURRENT_GROUPS)
         .collect()
         .await;
     Fetched { groups, offsets }
+}
+
+async fn fetch_group(admin: &Admin, name: &str, group: &Group) -> (Committed, Assigned) {
+    if group.kind != Some(Kind::Share) {
+        let (committed, assigned) =
+            tokio::join!(admin.group_offsets(name), assigned(admin, name, group));
+        return (committed.map(Offsets::Consumer), assigned);
+    }
+    match admin.describe_share_group(name).await {
+        Ok(described) => {
+            let assigned = described.members.into_iter().flat_map(|it| it.assigned);
+            (
+                Ok(Offsets::Share(described.offsets)),
+                Some(assigned.insert_all()),
+            )
+        }
+        Err(error) => (Err(error), None),
+    }
 }
 
 /// Costs a request, so it asks only where the committed offsets leave a stall in doubt: they may
@@ -115,7 +138,7 @@ async fn assigned(admin: &Admin, name: &str, group: &Group) -> Assigned {
 async fn list(admin: &Admin, previous: Option<&Groups>) -> Groups {
     let mut known = previous.map(|it| it.by_name.clone()).unwrap_or_default();
     let mut groups = Groups::default();
-    match admin.list_groups().await {
+    match groups::list(admin).await {
         Ok(listed) => {
             for listed in listed {
                 let mut group = known.remove(listed.group.as_str()).unwrap_or_default();
@@ -178,9 +201,19 @@ impl Group {
         self.fetched_at = Some(Instant::now());
         self.error = committed.as_ref().err().map(ToString::to_string);
         let mut positions: Vec<Position> = match committed {
-            Ok(committed) => committed
+            Ok(Offsets::Consumer(committed)) => committed
                 .into_iter()
                 .filter_map(|(partition, it)| Position::new(partition, Some(it.offset), topics))
+                .collect(),
+            Ok(Offsets::Share(offsets)) => offsets
+                .into_iter()
+                .filter_map(|(partition, it)| {
+                    let position = Position::new(partition, Some(it.start_offset), topics)?;
+                    Some(Position {
+                        lag: it.lag,
+                        ..position
+                    })
+                })
                 .collect(),
             Err(_) => self
                 .positions
@@ -219,13 +252,13 @@ impl Group {
             .any(|it| !partitions.contains(&it.partition));
         let unread = Vec::from_iter(partitions.into_iter().filter_map(|partition| {
             let log = topics::find(topics, &partition)?.log?;
-            let committed = self.position(&partition).and_then(|it| it.committed);
+            let position = self.position(&partition);
+            let committed = position.and_then(|it| it.committed);
             let next = committed.unwrap_or(Offset::ZERO).max(log.log_start_offset);
-            Some((
-                partition,
-                committed,
-                records_between(next, log.high_watermark),
-            ))
+            // A share group may have finished records behind its start offset.
+            let lag = position.and_then(Position::lag).unwrap_or(u64::MAX);
+            let unread = records_between(next, log.high_watermark).min(lag);
+            Some((partition, committed, unread))
         }));
         let has_members = self
             .state
@@ -287,16 +320,18 @@ impl Position {
         topics: &Topics,
     ) -> Option<Self> {
         let log = topics::find(topics, &partition)?.log;
+        let end = log.map(|it| it.high_watermark);
         Some(Self {
             partition,
             committed,
-            end: log.map(|it| it.high_watermark),
+            end,
+            lag: committed.zip(end).map(|(it, end)| records_between(it, end)),
             past_ends: PastEnds::default(),
         })
     }
 
     pub fn lag(&self) -> Option<u64> {
-        Some(records_between(self.committed?, self.end?))
+        self.lag
     }
 }
 
@@ -312,7 +347,9 @@ mod tests {
             .extend((0..250).map(|it| (it.to_string().into(), Group::default())));
         for waiting in [150, 50, 0] {
             let due = groups.due(Duration::from_secs(1)).into_iter();
-            let offsets = due.map(|name| (name, Ok(BTreeMap::new()), None)).collect();
+            let offsets = due
+                .map(|name| (name, Ok(Offsets::Consumer(BTreeMap::new())), None))
+                .collect();
             groups = Fetched { groups, offsets }.with_lag(&Topics::new(), 0);
             let unfetched = groups.by_name.values().filter(|it| it.fetched_at.is_none());
             assert_eq!(unfetched.count(), waiting);
