@@ -200,10 +200,7 @@ fn the_memory_that_a_rejection_names_is_enough() {
 
 #[test]
 fn cores_that_cannot_be_listed_are_refused_with_the_system_call() {
-    let mut config = BrokerConfig {
-        cores: Cores::Count(1),
-        ..BrokerConfig::default()
-    };
+    let mut config = set(&[("cores", "1")]);
     let error = Resources::of(&machine(0), &mut config).err().unwrap();
     assert!(error.to_string().contains("sched_getaffinity"), "{error}");
 }
