@@ -35,6 +35,7 @@ mod large_produces;
 mod many_connections;
 mod metadata;
 mod metrics;
+mod mirrors;
 mod open_files;
 mod pipelining;
 mod produce_and_fetch;

@@ -15,6 +15,7 @@
 # - `a_cluster_looks_after`, `automation_does_no_harm`: automatic balancing
 # - `finite_disks`: full disks
 # - `tiered_topics_keep`, `a_bucket_keeps`: tiered storage, lost objects, cloned clusters
+# - `a_mirror_holds`: mirrors, with two copiers and promotions
 # - `exactly_once::every_transaction`: transactions
 # - `a_withdrawn_right`: changing users, ACLs and secrets
 # - `logs_follow_each_other`: replication alone

@@ -7,8 +7,9 @@ use corelog_protocol::ErrorCode;
 use corelog_protocol::native::{
     ConsumerGroupHeartbeatResponse, DeleteGroupsResponse, DescribeGroupsResponse,
     EndTransactionResponse, FindCoordinatorRequest, FindTransactionCoordinatorRequest,
-    InitTransactionsResponse, ListGroupsResponse, OffsetCommitResponse, OffsetDeleteResponse,
-    OffsetFetchResponse, RouteHint, StableOffsetFetchResponse, TransactionOffsetCommitResponse,
+    InitTransactionsResponse, ListGroupsResponse, MirrorOffsetCommitResponse, OffsetCommitResponse,
+    OffsetDeleteResponse, OffsetFetchResponse, RouteHint, StableOffsetFetchResponse,
+    TransactionOffsetCommitResponse,
 };
 use futures_util::future::BoxFuture;
 use tracing::debug;
@@ -84,6 +85,7 @@ macro_rules! from_coordinator_within {
 }
 
 from_coordinator_within! {
+    MirrorOffsetCommitResponse,
     StableOffsetFetchResponse,
     TransactionOffsetCommitResponse,
 }

@@ -12,7 +12,8 @@ use corelog_protocol::{
 };
 
 use super::every_api::{
-    Case, GROUP, JOINED_GROUP, NEW_TOPIC, Right, Scene, TOPIC, TRANSACTIONAL_ID,
+    Case, GROUP, JOINED_GROUP, NEW_TOPIC, Right, SHARE_GROUP, Scene, TOPIC, TRANSACTIONAL_ID,
+    first_error,
 };
 use crate::harness::{Connection, NewTopicBuilder, batch_of};
 
@@ -273,6 +274,17 @@ pub(crate) fn case(api: ApiKey, scene: &Scene) -> Option<Case<'_>> {
             &[(Describe, Cluster)],
             DescribeBalanceRequest::default(),
         ),
+        ApiKey::ShareGroups => Case::new(
+            &[
+                (Describe, Group),
+                (Read, Group),
+                (Read, Topic),
+                (Delete, Group),
+                (DescribeConfigs, Group),
+                (AlterConfigs, Group),
+            ],
+            move |_| share_group_actions(scene),
+        ),
         ApiKey::DescribeRemoteLogs => {
             let mut named = DescribeRemoteLogsRequest::default();
             named.topics = vec![TOPIC.to_owned()];
@@ -290,6 +302,26 @@ pub(crate) fn case(api: ApiKey, scene: &Scene) -> Option<Case<'_>> {
             request.topic = NewTopicBuilder::new("restored", 1).build();
             request.validate_only = true;
             scene.needs::<RestoreTopicResponse>(&[(Alter, Cluster)], request)
+        }
+        ApiKey::Mirrors => {
+            let mut request = MirrorsRequest::default();
+            request.to_promote = vec![TopicSelector::Id(topic_id)];
+            scene
+                .needs::<MirrorsResponse>(&[(Alter, Cluster)], request)
+                .ending_in(ErrorCode::InvalidRequest)
+        }
+        ApiKey::MirrorAppend => {
+            let mut request = MirrorAppendRequest::default();
+            (request.timeout_ms, request.partitions) = (30_000, vec![Default::default()]);
+            request.partitions[0].topic_id = topic_id;
+            scene
+                .needs::<MirrorAppendResponse>(&[(Alter, Cluster)], request)
+                .ending_in(ErrorCode::PolicyViolation)
+        }
+        ApiKey::MirrorOffsetCommit => {
+            let mut request = MirrorOffsetCommitRequest::default();
+            request.group = GROUP.into();
+            scene.needs::<MirrorOffsetCommitResponse>(&[(Alter, Cluster), (Read, Group)], request)
         }
         ApiKey::ChangeVoter => scene.needs::<ChangeVoterResponse>(
             &[(Alter, Cluster)],
@@ -386,6 +418,32 @@ impl Scene {
             receive::<R>(&mut client)
         })
     }
+}
+
+/// Sends each action that names a group, up to the first that fails.
+fn share_group_actions(scene: &Scene) -> String {
+    let mut request = ShareGroupsRequest::default();
+    (request.groups, request.topics) = (vec![SHARE_GROUP.into()], vec![TOPIC.into()]);
+    request.start_offsets = vec![ShareStartOffset::new(
+        TOPIC.into(),
+        PartitionIndex::new(0),
+        Offset::ZERO,
+    )];
+    let actions = [
+        ShareGroupsAction::Describe,
+        ShareGroupsAction::ResetOffsets,
+        ShareGroupsAction::DeleteOffsets,
+        ShareGroupsAction::DescribeConfigs,
+        ShareGroupsAction::AlterConfigs,
+    ];
+    let mut responses = actions.into_iter().map(|action| {
+        request.action = action;
+        let response: ShareGroupsResponse = scene.connect().ask(&request);
+        format!("{response:?}")
+    });
+    responses
+        .find(|it| first_error(it).is_error())
+        .unwrap_or_default()
 }
 
 fn receive<R: Message + Debug>(client: &mut Connection) -> String {

@@ -41,7 +41,9 @@ fn of_kafka(api: KafkaApi) -> Expected {
     use KafkaApi::*;
     match api {
         Produce | Fetch | ListOffsets | OffsetForLeaderEpoch | DeleteRecords
-        | DescribeProducers | WriteTxnMarkers => Expected::NotLeader,
+        | DescribeProducers | WriteTxnMarkers | ShareFetch | ShareAcknowledge => {
+            Expected::NotLeader
+        }
         FindCoordinator
         | JoinGroup
         | SyncGroup
@@ -49,6 +51,11 @@ fn of_kafka(api: KafkaApi) -> Expected {
         | LeaveGroup
         | ConsumerGroupHeartbeat
         | ConsumerGroupDescribe
+        | ShareGroupHeartbeat
+        | ShareGroupDescribe
+        | DescribeShareGroupOffsets
+        | AlterShareGroupOffsets
+        | DeleteShareGroupOffsets
         | DescribeGroups
         | ListGroups
         | DeleteGroups
@@ -99,16 +106,18 @@ fn of_native(api: ApiKey) -> Expected {
     use ApiKey::*;
     match api {
         Produce | Fetch | Subscribe | ListOffsets | DeleteRecords | DescribeProducers
-        | AbortTransaction => Expected::NotLeader,
+        | MirrorAppend | AbortTransaction => Expected::NotLeader,
         FindCoordinator
         | ConsumerGroupHeartbeat
         | OffsetCommit
         | OffsetFetch
+        | MirrorOffsetCommit
         | StableOffsetFetch
         | OffsetDelete
         | ListGroups
         | DescribeGroups
         | DeleteGroups
+        | ShareGroups
         | FindTransactionCoordinator
         | InitTransactions
         | EndTransaction
@@ -118,7 +127,7 @@ fn of_native(api: ApiKey) -> Expected {
         Metadata | DescribeTopics => Expected::NamesNoLeader,
         CreateTopics | DeleteTopics | CreatePartitions | AlterTopicConfigs | AlterBrokerConfigs
         | ChangeVoter | RemoveBroker | ElectLeaders | Reassign | DrainBroker | FinalizeUpgrade
-        | AlterUsers | AlterAcls | AlterQuotas | RestoreTopic => Expected::Forwarded,
+        | AlterUsers | AlterAcls | AlterQuotas | RestoreTopic | Mirrors => Expected::Forwarded,
         DescribeCluster | DescribeBalance | DescribeReplicas | DescribeNode | DescribeShard
         | DescribeConfigs | DescribeUsers | DescribeAcls | DescribeQuotas | DescribeRemoteLogs => {
             Expected::OwnView

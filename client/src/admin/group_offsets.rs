@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use corelog_collections::InsertAll;
 use corelog_protocol::native::{
-    MetadataRequest, OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic,
-    OffsetDeleteRequest, OffsetDeleteTopic, OffsetFetchRequest, OffsetFetchResponse,
-    OffsetPartitionError, StableOffsetFetchRequest, TopicSelector,
+    MetadataRequest, MirrorOffsetCommitRequest, OffsetCommitPartition, OffsetCommitRequest,
+    OffsetCommitTopic, OffsetDeleteRequest, OffsetDeleteTopic, OffsetFetchRequest,
+    OffsetFetchResponse, OffsetPartitionError, StableOffsetFetchRequest, TopicSelector,
 };
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 
@@ -25,6 +25,12 @@ const FETCH_ACTION: &str = "asking for committed offsets";
 
 /// The result for each partition.
 type Outcomes = HashMap<TopicPartition, Result<(), AdminError>>;
+
+#[derive(Clone, Copy)]
+enum CommitKind {
+    Ordinary,
+    Mirrored { may_lower: bool },
+}
 
 impl Admin {
     /// Returns all committed offsets of a group; empty if the group does not exist. An open
@@ -88,6 +94,33 @@ impl Admin {
         group: &str,
         offsets: &BTreeMap<TopicPartition, CommittedOffset>,
     ) -> Result<Outcomes, AdminError> {
+        self.commit_offsets(group, offsets, CommitKind::Ordinary)
+            .await
+    }
+
+    /// Copies a group's offsets in mirrors from their source. An offset that was committed in this
+    /// cluster stays as it is, without an error: see [`Mirror::is_copied`](super::Mirror::is_copied).
+    /// A higher copied offset stays too, unless `may_lower` is set.
+    ///
+    /// # Errors
+    /// Those of [`alter_group_offsets`](Self::alter_group_offsets). The client lacks Alter on the
+    /// cluster. Per partition: its topic was not created as a mirror.
+    pub async fn mirror_group_offsets(
+        &self,
+        group: &str,
+        offsets: &BTreeMap<TopicPartition, CommittedOffset>,
+        may_lower: bool,
+    ) -> Result<Outcomes, AdminError> {
+        self.commit_offsets(group, offsets, CommitKind::Mirrored { may_lower })
+            .await
+    }
+
+    async fn commit_offsets(
+        &self,
+        group: &str,
+        offsets: &BTreeMap<TopicPartition, CommittedOffset>,
+        kind: CommitKind,
+    ) -> Result<Outcomes, AdminError> {
         const ACTION: &str = "committing offsets";
         let topics: BTreeSet<&Arc<str>> = offsets.keys().map(|it| &it.topic).insert_all();
         let ids = self.ids_of(ACTION, topics).await?;
@@ -126,9 +159,17 @@ impl Admin {
                     .collect(),
             };
             // Committing the same offsets twice is harmless.
-            let called = self
-                .call_at(&coordinator, ACTION, &request, RetrySafety::AlwaysSafe)
-                .await;
+            let repeat = RetrySafety::AlwaysSafe;
+            let called = match kind {
+                CommitKind::Ordinary => self.call_at(&coordinator, ACTION, &request, repeat).await,
+                CommitKind::Mirrored { may_lower } => {
+                    let mut copy = MirrorOffsetCommitRequest::default();
+                    (copy.group, copy.topics) = (request.group, request.topics);
+                    copy.may_lower = may_lower;
+                    let called = self.call_at(&coordinator, ACTION, &copy, repeat);
+                    called.await.map(|it| it.0)
+                }
+            };
             let accepted = called.and_then(|response| {
                 check_group_error(response.error, response.error_message.as_ref(), group)?;
                 Ok(response)

@@ -177,6 +177,22 @@ impl Connection {
         Ok(PendingReply::new(self, M::API, timeout, reply))
     }
 
+    /// Like [`send_within`](Self::send_within), for a request with a payload.
+    pub(crate) fn send_with_payload<M: EncodeMessage>(
+        &self,
+        message: &M,
+        payload: &[Bytes],
+        timeout: Duration,
+    ) -> Result<PendingReply, ConnectionError> {
+        let (sender, reply) = oneshot::channel();
+        let mut state = self.shared().state();
+        let queued = state.queue(self.shared(), message, payload.iter())?;
+        state.replies.insert(queued.correlation_id, sender);
+        state.wake_driver();
+        drop(state);
+        Ok(PendingReply::new(self, M::API, timeout, reply))
+    }
+
     /// Queues a request and wakes the driver. `register` runs before a response can be dispatched.
     /// Returns the correlation id.
     fn queue(

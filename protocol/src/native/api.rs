@@ -139,6 +139,14 @@ api_keys! {
     RestoreTopic = 65,
     /// The troubles, settings and metrics of any node.
     DescribeNode = 66,
+    /// Creates, promotes or describes mirrors.
+    Mirrors = 67,
+    /// Lists, describes and resets share groups.
+    ShareGroups = 68,
+    /// Appends another cluster's batches to mirrors, at their offsets.
+    MirrorAppend = 69,
+    /// Copies a group's offsets in mirrors from another cluster.
+    MirrorOffsetCommit = 70,
 }
 
 impl ApiKey {

@@ -557,6 +557,40 @@ fn frames_of_tiered_storage_keep_their_bytes() {
 }
 
 #[test]
+fn frames_of_mirrors_keep_their_bytes() {
+    use FrameKind::{Request, Response};
+    golden("mirrors_request.bin", Request, samples::mirrors_request());
+    golden(
+        "mirrors_response.bin",
+        Response,
+        samples::mirrors_response(),
+    );
+    golden(
+        "mirror_append_request.bin",
+        Request,
+        samples::mirror_append_request(),
+    );
+    golden(
+        "mirror_append_response.bin",
+        Response,
+        samples::mirror_append_response(),
+    );
+    golden(
+        "mirror_offset_commit_request.bin",
+        Request,
+        samples::mirror_offset_commit_request(),
+    );
+}
+
+#[test]
+fn frames_of_share_groups_keep_their_bytes() {
+    let request = samples::share_groups_request();
+    golden("share_groups_request.bin", FrameKind::Request, request);
+    let response = samples::share_groups_response();
+    golden("share_groups_response.bin", FrameKind::Response, response);
+}
+
+#[test]
 fn frames_of_balancing_keep_their_bytes() {
     use FrameKind::{Request, Response};
     golden(

@@ -3,8 +3,10 @@
 
 mod cluster;
 mod groups;
+mod mirrors;
 mod remote;
 mod security;
+mod share_groups;
 mod transactions;
 
 use corelog_protocol::native::*;
@@ -15,8 +17,10 @@ use corelog_protocol::{
 
 pub(crate) use cluster::*;
 pub(crate) use groups::*;
+pub(crate) use mirrors::*;
 pub(crate) use remote::*;
 pub(crate) use security::*;
+pub(crate) use share_groups::*;
 pub(crate) use transactions::*;
 
 pub(crate) fn topic_id() -> TopicId {

@@ -120,6 +120,14 @@ impl Controller {
             self.wait_for_starting_brokers(std::slice::from_ref(&topic.topic))
                 .await?;
         }
+        if let Command::CreateMirrors {
+            mirrors,
+            validate_only: false,
+        } = &command
+        {
+            let topics = Vec::from_iter(mirrors.iter().map(|it| it.topic.clone()));
+            self.wait_for_starting_brokers(&topics).await?;
+        }
         // A replacement disk that has joined under this id stays in the quorum: its registration is
         // rejected until the old disk is abandoned.
         let is_new_disk = |it: &Member| abandons && self.registered_directory(*it) != it.directory;

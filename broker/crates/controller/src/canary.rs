@@ -49,4 +49,6 @@ canaries! {
     SystemClockTrusted,
     /// A deposed leader may change its partition's remote range.
     RemoteEpochUnchecked,
+    /// A cluster with a mirror counts its producer ids from 0, as the source does.
+    MirrorKeepsProducerIds,
 }

@@ -15,6 +15,7 @@ mod features;
 mod in_sync;
 mod leaders;
 mod log_comparison;
+mod mirrors;
 mod new_partitions;
 mod pause;
 mod reassignments;
@@ -35,13 +36,13 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use corelog_balance::PlacerInputs;
-use corelog_config::{BrokerConfig, GroupConfig};
+use corelog_config::{BrokerConfig, GroupConfig, ShareGroupRules};
 use corelog_metadata::command::{
     Command, DeletedTopic, Drain, Outcome, ProducerIdBlock, TopicError, TopicSelector,
 };
 use corelog_metadata::{
-    FeatureLevels, MetadataImage, MetadataRecord, OFFSETS_TOPIC, TIERING_LEVEL, TRANSACTIONS_TOPIC,
-    TopicImage, is_internal,
+    FeatureLevels, MIRROR_LEVEL, MetadataImage, MetadataRecord, OFFSETS_TOPIC, TIERING_LEVEL,
+    TRANSACTIONS_TOPIC, TopicImage, is_internal,
 };
 use corelog_protocol::{BrokerId, ErrorCode, ProducerId, TopicId};
 
@@ -75,6 +76,7 @@ pub(crate) struct ControllerConfig {
     pub groups: GroupConfig,
     pub sessions: RangeInclusive<Duration>,
     pub heartbeats: RangeInclusive<Duration>,
+    pub share_groups: ShareGroupRules,
     /// `remote.log.storage.url` is set.
     pub names_store: bool,
     pub lists_other_nodes: bool,
@@ -98,6 +100,7 @@ impl From<&BrokerConfig> for ControllerConfig {
                 ..=config.group_consumer_max_session_timeout,
             heartbeats: config.group_consumer_min_heartbeat_interval
                 ..=config.group_consumer_max_heartbeat_interval,
+            share_groups: ShareGroupRules::of_broker(config),
             names_store: config.remote_log_storage_url.is_some(),
             lists_other_nodes: config.lists_other_nodes(),
             unix_millis: corelog_runtime::unix_millis,
@@ -182,6 +185,9 @@ pub(super) fn outcome_below_feature_level(
         | Command::Finalize { .. } => image.supports_replication(),
         Command::Security(_) => image.supports_security(),
         Command::RestoreTopic { .. } => image.feature_level >= TIERING_LEVEL,
+        Command::CreateMirrors { .. } | Command::PromoteMirrors { .. } => {
+            image.feature_level >= MIRROR_LEVEL
+        }
         _ => true,
     };
     if is_supported {
@@ -258,6 +264,15 @@ pub(crate) fn decide(
             validate_only,
         } => restore::restore_topic(rules, image, loads, topic, *validate_only, new_id)
             .with_initial_elrs(image),
+        Command::CreateMirrors {
+            mirrors,
+            validate_only,
+        } => mirrors::create(rules, image, loads, mirrors, *validate_only, new_id)
+            .with_initial_elrs(image),
+        Command::PromoteMirrors {
+            topics,
+            validate_only,
+        } => mirrors::promote(image, topics).discard_records_if(*validate_only),
         Command::AllocateProducerIds => allocate_producer_ids(rules, image, new_id),
         Command::RaiseLeaderEpochs { topics } => Decision {
             // A topic may have been deleted meanwhile.
@@ -334,13 +349,9 @@ fn allocate_producer_ids(
     image: &MetadataImage,
     new_id: &mut dyn FnMut() -> TopicId,
 ) -> Decision {
-    let (mut first, starts) = (image.next_producer_id, ProducerIdBlock::RANDOM_STARTS);
     let has_store = rules.names_store || image.remote.logs().len() > 0;
-    if has_store && first.get() < starts.start {
-        let random = i128::from_be_bytes(*new_id().as_bytes());
-        let drawn = random.rem_euclid((starts.end - starts.start).into()) as i64;
-        first = ProducerId::new(starts.start + drawn);
-    }
+    let drawn = has_store.then(|| random_producer_id_start(image, new_id));
+    let first = drawn.flatten().unwrap_or(image.next_producer_id);
     let next = first.get().checked_add(i64::from(ProducerIdBlock::IDS));
     let next = next.map(ProducerId::new);
     let allocated = next.map(|next| MetadataRecord::ProducerIdsAllocated { next });
@@ -351,6 +362,19 @@ fn allocate_producer_ids(
             left: ProducerIdBlock::IDS,
         })),
     }
+}
+
+/// One of [`ProducerIdBlock::RANDOM_STARTS`], unless the cluster has drawn one already.
+fn random_producer_id_start(
+    image: &MetadataImage,
+    new_id: &mut dyn FnMut() -> TopicId,
+) -> Option<ProducerId> {
+    let starts = ProducerIdBlock::RANDOM_STARTS;
+    (image.next_producer_id.get() < starts.start).then(|| {
+        let random = i128::from_be_bytes(*new_id().as_bytes());
+        let drawn = random.rem_euclid((starts.end - starts.start).into()) as i64;
+        ProducerId::new(starts.start + drawn)
+    })
 }
 
 /// Enforces the per-topic partition limit.

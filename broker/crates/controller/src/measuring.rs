@@ -120,6 +120,7 @@ impl Controller {
                 .then_some(whole),
             Command::CreateTopics { .. }
             | Command::CreatePartitions { .. }
+            | Command::CreateMirrors { .. }
             | Command::RestoreTopic { .. } => {
                 let is_recent = self.measuring.reusable_until.get() > Some(now());
                 match self.measuring.latest().image() {

@@ -6,7 +6,8 @@ use std::hash::Hash;
 use std::time::Duration;
 
 use corelog_coordinator::group::coordinator::{Command, Commit, Response};
-use corelog_metadata::TopicImage;
+use corelog_coordinator::group::share::{ShareCommand, ShareResponse};
+use corelog_metadata::{SHARE_GROUPS_LEVEL, TopicImage};
 use corelog_protocol::{ErrorCode, LeaderEpoch, PartitionIndex, RouteHint};
 use corelog_security::Operation;
 use corelog_types::{ApiError, GroupId, MemberId};
@@ -37,6 +38,23 @@ pub fn group_id(group: &str) -> Result<GroupId, ApiError> {
 pub fn group_id_or_none(group: &str) -> Result<GroupId, ApiError> {
     GroupId::try_from(group)
         .map_err(|error| ApiError::new(ErrorCode::InvalidGroupId, format!("group id: {error}")))
+}
+
+/// Fails until the cluster's feature level has share groups.
+pub fn check_share_groups(access: &Access) -> Result<(), ApiError> {
+    if access
+        .router()
+        .with_image(|image| image.supports_share_groups())
+    {
+        return Ok(());
+    }
+    Err(ApiError::new(
+        ErrorCode::UnsupportedVersion,
+        format!(
+            "share groups need feature level {SHARE_GROUPS_LEVEL}: upgrade all brokers, and run \
+             `corelog cluster upgrade --finalize`"
+        ),
+    ))
 }
 
 pub(super) fn member_id(member: &str) -> Result<MemberId, ApiError> {
@@ -118,9 +136,12 @@ pub(super) fn commit_of(
         topic_id: topic.id,
         partition,
         offset,
-        leader_epoch,
+        leader_epoch: topic
+            .mirror_epochs()
+            .map_or(leader_epoch, |it| it.of_own_commit(leader_epoch)),
         metadata,
         retention_ms: None,
+        copy: None,
     })
 }
 
@@ -153,6 +174,19 @@ pub fn call_coordinator(
     Box::pin(send(access, group, command, Duration::ZERO))
 }
 
+/// Like [`call_coordinator`], for a share group.
+pub async fn call_share_group(
+    access: &Access,
+    group: &str,
+    command: ShareCommand,
+) -> Result<ShareResponse, ApiError> {
+    let (result, _) = call_coordinator(access, group_id(group)?, Command::Share(command)).await;
+    match result? {
+        Response::Share(response) => Ok(response),
+        other => unreachable!("unexpected response: {other:?}"),
+    }
+}
+
 /// Checks the right to the group, and sends the command to its coordinator. Callers check the topics
 /// of offsets, which are denied one by one.
 pub(super) async fn send(
@@ -178,15 +212,29 @@ pub(super) async fn send(
 
 fn authorize(access: &Access, group: &GroupId, command: &Command) -> Result<(), ApiError> {
     let operation = match command {
-        Command::Describe | Command::FetchOffsets { .. } => Operation::Describe,
-        Command::Delete | Command::DeleteOffsets { .. } => Operation::Delete,
+        Command::Describe
+        | Command::FetchOffsets { .. }
+        | Command::Share(ShareCommand::Describe | ShareCommand::DescribeOffsets) => {
+            Operation::Describe
+        }
+        Command::Delete
+        | Command::DeleteOffsets { .. }
+        | Command::Share(ShareCommand::DeleteOffsets { .. }) => Operation::Delete,
         _ => Operation::Read,
     };
     access.check_group(operation, group.as_str())?;
-    if let Command::Heartbeat(heartbeat) = command {
-        for topic in heartbeat.subscribed_topic_names.iter().flatten() {
-            access.check_topic(Operation::Describe, topic)?;
-        }
+    let check = |topic: &String| access.check_topic(Operation::Describe, topic);
+    match command {
+        Command::Heartbeat(it) => it
+            .subscribed_topic_names
+            .iter()
+            .flatten()
+            .try_for_each(check),
+        Command::Share(ShareCommand::Heartbeat(it)) => it
+            .subscribed_topic_names
+            .iter()
+            .flatten()
+            .try_for_each(check),
+        _ => Ok(()),
     }
-    Ok(())
 }

@@ -156,6 +156,7 @@ impl MetadataImage {
                     configs: configs.clone(),
                     has_implicit_min_isr: false,
                     partitions: partitions.clone(),
+                    mirror: None,
                 };
                 self.topic_defaults.apply_to(&mut topic)?;
                 self.insert_topic(topic);
@@ -207,6 +208,18 @@ impl MetadataImage {
                     let partition = topic.partitions.get_mut(index);
                     if let Some(partition) = partition.filter(|it| it.leader_epoch < *epoch) {
                         partition.leader_epoch = *epoch;
+                    }
+                }
+            }
+            MetadataRecord::MirrorChanged { id, mirror } => {
+                let (topic, epoch) = (self.topic_mut(*id)?, mirror.epochs.lowest_current());
+                topic.mirror = Some(Arc::new(mirror.clone()));
+                for (index, partition) in topic.partitions.iter_mut().enumerate() {
+                    if partition.leader_epoch < epoch {
+                        let raised = partition.lead(partition.leader);
+                        raised.ok_or_else(|| exhausted(&topic.name, index))?;
+                        partition.leader_epoch = epoch;
+                        partition.log_reports.clear();
                     }
                 }
             }

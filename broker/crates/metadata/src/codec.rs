@@ -1,6 +1,7 @@
 //! Encodes and decodes metadata records. `broker/docs/metadata_log.md` shows the format.
 
 mod demotion;
+mod mirror;
 mod partitions;
 mod reader;
 mod registration;
@@ -78,10 +79,11 @@ enum Kind {
     RemoteLogForgotten = 31,
     RemoteIncarnation = 32,
     RemoteLease = 33,
+    MirrorChanged = 34,
 }
 
 impl Kind {
-    const ALL: [Self; 33] = [
+    const ALL: [Self; 34] = [
         Self::ClusterFormed,
         Self::ControllerStarted,
         Self::BrokerRegistered,
@@ -115,6 +117,7 @@ impl Kind {
         Self::RemoteLogForgotten,
         Self::RemoteIncarnation,
         Self::RemoteLease,
+        Self::MirrorChanged,
     ];
 
     /// The newest version of it that this code reads.
@@ -299,6 +302,11 @@ fn write_body(record: &MetadataRecord, out: &mut Vec<u8>) -> Kind {
         MetadataRecord::BalancedByDefault => Kind::BalancedByDefault,
         MetadataRecord::Security(record) => security::write(record, out),
         MetadataRecord::Remote(record) => remote::write(record, out),
+        MetadataRecord::MirrorChanged { id, mirror } => {
+            id.put(out);
+            mirror::write(mirror, out);
+            Kind::MirrorChanged
+        }
     }
 }
 
@@ -451,5 +459,9 @@ fn read_body(
         Kind::RemoteLogForgotten => remote::read_forgotten(body)?.into(),
         Kind::RemoteIncarnation => remote::read_incarnation(body)?.into(),
         Kind::RemoteLease => remote::read_lease(body)?.into(),
+        Kind::MirrorChanged => MetadataRecord::MirrorChanged {
+            id: body.get("topic id")?,
+            mirror: mirror::read(body)?,
+        },
     })
 }

@@ -16,7 +16,7 @@ pub use self::replicas::{
     Drain, Drained, Elected, Election, IsrProposal, NamedPartition, PartitionEpochs, PinChange,
     Reassigned, Reassignment, ReplicaLogInfo,
 };
-use crate::{Incarnation, RemoteRange, SettingsOwner, is_internal};
+use crate::{Incarnation, MirrorSource, RemoteRange, SettingsOwner, is_internal};
 
 /// A request to change the metadata. Both client protocols translate into this.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -135,6 +135,15 @@ pub enum Command {
     /// Needs feature level 7, and the revision after the recorded one. The active controller
     /// submits it to itself. Its outcome is [`Outcome::RemoteLogsRecorded`].
     RecordStoreLease(crate::StoreLease),
+    /// Needs feature level 7.
+    CreateMirrors {
+        mirrors: Vec<NewMirror>,
+        validate_only: bool,
+    },
+    PromoteMirrors {
+        topics: Vec<TopicSelector>,
+        validate_only: bool,
+    },
 }
 
 impl Command {
@@ -143,7 +152,9 @@ impl Command {
     pub fn creates_user_partitions(&self) -> bool {
         match self {
             Self::CreateTopics { topics, .. } => topics.iter().any(|it| !is_internal(&it.name)),
-            Self::CreatePartitions { .. } | Self::RestoreTopic { .. } => true,
+            Self::CreatePartitions { .. }
+            | Self::RestoreTopic { .. }
+            | Self::CreateMirrors { .. } => true,
             _ => false,
         }
     }
@@ -200,6 +211,13 @@ pub struct NewTopic {
     /// The replicas of each partition; overrides `partitions` and `replication_factor`. `None`: the
     /// controller places them.
     pub assignment: Option<Vec<Vec<BrokerId>>>,
+}
+
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct NewMirror {
+    pub topic: NewTopic,
+    pub source: MirrorSource,
+    pub first_epoch: LeaderEpoch,
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -284,6 +302,8 @@ pub enum Outcome {
     RemoteLogsRecorded,
     /// The topic's id; zero when the command only validated.
     RestoreTopic(Result<TopicId, TopicError>),
+    /// The id of each mirror that was created or promoted, by this command or an earlier one.
+    Mirrors(Vec<Result<TopicId, TopicError>>),
 }
 
 /// A range of producer ids that a broker assigns one by one.
@@ -299,8 +319,8 @@ impl ProducerIdBlock {
     /// The block size, as in Kafka.
     pub const IDS: u16 = 1000;
 
-    /// A cluster with an object store continues its ids at a random one of these. A restore brings
-    /// another cluster's records and producers, and a shared id would make new records seem to be
+    /// A cluster with an object store or a mirror continues its ids at a random one of these. Both
+    /// can bring another cluster's producers, and a shared id would make new records seem to be
     /// duplicates. They end well below 2^53, up to which all readers of JSON are exact.
     pub const RANDOM_STARTS: std::ops::Range<i64> = 1 << 40..1 << 52;
 

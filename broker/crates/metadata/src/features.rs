@@ -37,6 +37,10 @@ pub const STORE_LEASE_LEVEL: u16 = 7;
 pub const DRAIN_MOVES_LEVEL: u16 = 7;
 /// A node that supports this level tells its rack, and chooses the first voters by rack.
 pub const VOTER_RACKS_LEVEL: u16 = 7;
+/// A topic may be the mirror of another cluster's.
+pub const MIRROR_LEVEL: u16 = 7;
+/// `__consumer_offsets` may hold share groups, which an older build would take for consumer groups.
+pub const SHARE_GROUPS_LEVEL: u16 = 7;
 /// The page cache ring may grow beyond what an older build would replay, and may hold rolls.
 pub(crate) const RING_GROWTH_LEVEL: u16 = 7;
 

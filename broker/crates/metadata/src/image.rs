@@ -15,7 +15,7 @@ use super::shard_loads::ShardLoads;
 use super::topic_name::collision_key;
 use super::{
     ApplyError, BrokerDemotion, BrokerRegistration, COMPARISON_LEVEL, FIRST_LEVEL, MetadataRecord,
-    REPLICATION_LEVEL, RemoteLogs, SECURITY_LEVEL, SettingsOwner, TopicImage,
+    REPLICATION_LEVEL, RemoteLogs, SECURITY_LEVEL, SHARE_GROUPS_LEVEL, SettingsOwner, TopicImage,
 };
 
 /// The cluster's metadata at one offset. Immutable, and shared between shards through `Arc`.
@@ -126,6 +126,11 @@ impl MetadataImage {
     #[doc(hidden)]
     pub fn grows_cache_ring(&self) -> bool {
         self.feature_level >= super::features::RING_GROWTH_LEVEL
+    }
+
+    /// Whether the feature level allows share groups.
+    pub fn supports_share_groups(&self) -> bool {
+        self.feature_level >= SHARE_GROUPS_LEVEL
     }
 
     /// Whether the feature level allows users, ACLs and quotas.
@@ -305,6 +310,10 @@ impl MetadataImage {
         records.extend(brokers);
         records.extend(demotions);
         records.extend(topics);
+        records.extend(self.topics_by_id().filter_map(|topic| {
+            let (id, mirror) = (topic.id, topic.mirror.as_deref()?.clone());
+            Some(MetadataRecord::MirrorChanged { id, mirror })
+        }));
         records.extend(tombstones);
         records.extend(self.remote.to_records().map(MetadataRecord::Remote));
         records.extend(self.security.to_records().map(MetadataRecord::Security));

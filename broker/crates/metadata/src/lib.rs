@@ -19,6 +19,7 @@ mod identity;
 mod image;
 mod load_report;
 mod log_summary;
+mod mirror;
 pub mod node_report;
 mod partition;
 mod partition_counts;
@@ -49,13 +50,15 @@ pub use defaults::{BrokerDefaults, topic_defaults_of};
 pub use demotion::{BrokerDemotion, DemotionCause};
 pub use features::{
     ACL_RANGES_LEVEL, BALANCE_LEVEL, CACHE_RING_LEVEL, COMPARISON_LEVEL, DEMOTION_LEVEL,
-    DRAIN_MOVES_LEVEL, FIRST_LEVEL, FeatureLevels, LISTENERS_LEVEL, RELEASE_LEVEL,
-    REPLICATION_LEVEL, SECURITY_LEVEL, STORE_LEASE_LEVEL, TIERING_LEVEL, VOTER_RACKS_LEVEL,
+    DRAIN_MOVES_LEVEL, FIRST_LEVEL, FeatureLevels, LISTENERS_LEVEL, MIRROR_LEVEL, RELEASE_LEVEL,
+    REPLICATION_LEVEL, SECURITY_LEVEL, SHARE_GROUPS_LEVEL, STORE_LEASE_LEVEL, TIERING_LEVEL,
+    VOTER_RACKS_LEVEL,
 };
 pub use identity::{DirectoryId, Incarnation, PreviousShutdown, ShutdownKind};
 pub use image::MetadataImage;
 pub use load_report::{DiskSpace, LoadReport, ReplicaLoad};
 pub use log_summary::{LogReport, LogSummary};
+pub use mirror::{Mirror, MirrorEpochs, MirrorSource};
 pub use partition::{PartitionChange, PartitionImage, RECOVERY_EPOCH_GAP, Replicas};
 pub use partition_counts::BrokerLoad;
 pub use placement::shard_of;

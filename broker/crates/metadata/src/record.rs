@@ -6,7 +6,7 @@ use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicI
 use corelog_security::SecurityRecord;
 
 use super::{
-    BrokerDemotion, BrokerRegistration, PartitionChange, PartitionImage, RemoteRecord,
+    BrokerDemotion, BrokerRegistration, Mirror, PartitionChange, PartitionImage, RemoteRecord,
     SettingsOwner,
 };
 
@@ -98,6 +98,9 @@ pub enum MetadataRecord {
     Security(SecurityRecord),
     /// Changes what is recorded of the object store.
     Remote(RemoteRecord),
+    /// Makes a new topic a mirror, or promotes one. Raises each partition's leader epoch to
+    /// [`lowest_current`](crate::MirrorEpochs::lowest_current).
+    MirrorChanged { id: TopicId, mirror: Mirror },
 }
 
 impl From<SecurityRecord> for MetadataRecord {

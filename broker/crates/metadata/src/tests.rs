@@ -6,6 +6,7 @@ mod comparison;
 mod differences;
 mod indexes;
 mod listeners;
+mod mirror;
 mod remote;
 mod replication;
 mod security;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use corelog_config::TopicConfig;
 use corelog_protocol::{PartitionIndex, TopicId};
 
-use super::PartitionImage;
 use super::defaults::IMPLICIT_MIN_ISR_FACTOR;
+use super::{Mirror, PartitionImage};
 
 /// One topic.
 #[derive(Clone, PartialEq, Debug)]
@@ -25,6 +25,8 @@ pub struct TopicImage {
     pub(super) has_implicit_min_isr: bool,
     /// By partition index.
     pub partitions: Vec<PartitionImage>,
+    /// Set if the topic was created as a mirror.
+    pub mirror: Option<Arc<Mirror>>,
 }
 
 impl TopicImage {

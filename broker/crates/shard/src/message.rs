@@ -10,13 +10,15 @@ use corelog_coordinator::{group, transaction};
 use corelog_metadata::cluster::{ClusterView, ControllerError, VoterChange};
 use corelog_metadata::node_report::NodeReport;
 use corelog_metadata::{AutomationQuery, AutomationView, LoadReport, command};
-use corelog_protocol::{BrokerId, TopicId};
+use corelog_protocol::{BrokerId, Offset, TopicId};
 use corelog_replica::partition::{
-    DeleteRecordsCommand, ListedOffset, PartitionSize, ProduceCommand, ProduceProtocol, Produced,
-    ProducerDescription,
+    DeleteRecordsCommand, ListedOffset, MirrorCommand, PartitionSize, ProduceCommand,
+    ProduceProtocol, Produced, ProducerDescription,
 };
 use corelog_runtime::{AcceptedSocket, Instant, remote};
-use corelog_telemetry::metrics::{ClusterSnapshot, FollowerLags, ShardSnapshot, ShardStats};
+use corelog_telemetry::metrics::{
+    ClusterSnapshot, FollowerLags, ShardSnapshot, ShardStats, ShareGroupLags,
+};
 use corelog_types::{
     ApiError, GroupId, Marker, ProduceHold, TopicPartition, TransactionalId, TransactionalProducer,
 };
@@ -24,9 +26,10 @@ use corelog_types::{
 use super::connection_limit::ConnectionPermit;
 use super::fetch::{ForwardedRead, ForwardedReread};
 use super::partition_requests::{
-    DeleteRecords, Describe, DescribeProducers, ListOffsets, OffsetLookup,
+    DeleteRecords, Describe, DescribeProducers, ListOffsets, MirrorAppend, OffsetLookup,
 };
 use super::replica_logs::ReplicaLogs;
+use super::share::ShareMessage;
 use super::split_request::ForwardedPart;
 use super::transactions::{MarkerFencingToken, TransactionListing};
 
@@ -39,8 +42,10 @@ pub enum ShardMessage {
     },
     Fetch(Box<ForwardedRead>),
     Reread(Box<ForwardedReread>),
+    Share(ShareMessage),
     ListOffsets(ListOffsets, ForwardedPart<OffsetLookup, ListedOffset>),
     DeleteRecords(DeleteRecords, ForwardedPart<DeleteRecordsCommand, ()>),
+    MirrorAppend(MirrorAppend, ForwardedPart<MirrorCommand, Offset>),
     Describe(Describe, ForwardedPart<TopicPartition, PartitionSize>),
     DescribeProducers(
         DescribeProducers,
@@ -154,6 +159,11 @@ pub enum ShardMessage {
     /// From the HTTP thread, for `/metrics`.
     FollowerLags {
         reply: remote::ReplySender<FollowerLags>,
+    },
+    /// From the HTTP thread, for `/metrics`. Returns at most `max` partitions.
+    ShareLags {
+        max: usize,
+        reply: remote::ReplySender<ShareGroupLags>,
     },
     Stop {
         phase: StopPhase,

@@ -132,6 +132,7 @@ impl ShardOwnership {
             min_in_sync: owned.topic.min_in_sync(state),
             in_sync_replicas: &state.in_sync_replicas,
             is_recovering: state.recovering_since.is_some(),
+            mirror: owned.topic.mirror_epochs(),
         }
     }
 

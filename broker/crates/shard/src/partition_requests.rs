@@ -4,11 +4,11 @@
 use std::rc::Rc;
 
 use corelog_collections::DynSort;
-use corelog_protocol::ShardId;
+use corelog_protocol::{Offset, ShardId};
 use corelog_replica::partition::{
     DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome, DescribeProducersOutcome,
-    ListOffsetsCommand, ListOffsetsOutcome, ListedOffset, Outcome, Partition, PartitionSize,
-    ProducerDescription, ReadFrom, TierOffset,
+    ListOffsetsCommand, ListOffsetsOutcome, ListedOffset, MirrorCommand, Outcome, Partition,
+    PartitionSize, ProducerDescription, ReadFrom, TierOffset,
 };
 use corelog_runtime::{Instant, spawn};
 use corelog_types::{ApiError, TopicPartition};
@@ -57,6 +57,14 @@ impl Router {
         commands: Vec<Result<DeleteRecordsCommand, ApiError>>,
     ) -> LocalBoxFuture<'_, Vec<DeleteRecordsOutcome>> {
         Box::pin(self.route(DeleteRecords, commands))
+    }
+
+    /// Appends another cluster's batches. Each outcome is the end of those batches.
+    pub fn append_to_mirrors(
+        &self,
+        commands: Vec<Result<MirrorCommand, ApiError>>,
+    ) -> LocalBoxFuture<'_, Vec<Outcome<Offset>>> {
+        Box::pin(self.route(MirrorAppend, commands))
     }
 
     /// The partitions' offsets and sizes. On an outdated broker, this needs their leases.
@@ -243,6 +251,36 @@ impl PartitionRequest for DeleteRecords {
     async fn execute(self, partition: &Partition, command: Self::Command) -> DeleteRecordsOutcome {
         partition
             .outcome_as_leader(partition.delete_records(command))
+            .await
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct MirrorAppend;
+
+impl PartitionRequest for MirrorAppend {
+    type Command = MirrorCommand;
+    type Output = Offset;
+
+    /// Many, so that they share journal fsyncs.
+    const CONCURRENT_PARTITIONS: usize = 1024;
+    const COUNTS_HOPS: bool = true;
+
+    fn partition(command: &Self::Command) -> TopicPartition {
+        command.topic_partition
+    }
+
+    fn forwarder(forwarders: &Forwarders, to: ShardId) -> &Rc<Forwarder> {
+        forwarders.request(to)
+    }
+
+    fn message(self, part: ForwardedPart<Self::Command, Self::Output>) -> ShardMessage {
+        ShardMessage::MirrorAppend(self, part)
+    }
+
+    async fn execute(self, partition: &Partition, command: Self::Command) -> Outcome<Offset> {
+        partition
+            .outcome_as_leader(partition.append_to_mirror(command))
             .await
     }
 }

@@ -93,13 +93,13 @@ impl ProducerIds {
 }
 
 impl ShardState {
-    /// Takes an id from the allocated blocks. Those from before the cluster had a store are
-    /// discarded: see [`ProducerIdBlock::RANDOM_STARTS`].
+    /// Takes an id from the allocated blocks. Those from before the cluster had a store or a
+    /// mirror are discarded: see [`ProducerIdBlock::RANDOM_STARTS`].
     pub(super) fn take_producer_id(&self) -> Option<ProducerId> {
-        let is_usable = |id: &ProducerId| {
-            id.get() >= ProducerIdBlock::RANDOM_STARTS.start
-                || self.image().remote.logs().len() == 0
-        };
+        let is_random = |id: ProducerId| id.get() >= ProducerIdBlock::RANDOM_STARTS.start;
+        let image = self.image();
+        let needs_random = is_random(image.next_producer_id) || image.remote.logs().len() > 0;
+        let is_usable = |id: &ProducerId| is_random(*id) || !needs_random;
         std::iter::from_fn(|| self.coordinators.producer_ids().take()).find(is_usable)
     }
 

@@ -39,8 +39,10 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
             } => appended_bytes += serve_produce(&shard, part, protocol, txn_producer.as_ref()),
             ShardMessage::Fetch(read) => super::fetch::serve_forwarded(&shard, *read),
             ShardMessage::Reread(read) => read.serve(Rc::clone(&shard)),
+            ShardMessage::Share(message) => message.serve(&shard),
             ShardMessage::ListOffsets(request, part) => serve_part(&shard, request, part),
             ShardMessage::DeleteRecords(request, part) => serve_part(&shard, request, part),
+            ShardMessage::MirrorAppend(request, part) => serve_part(&shard, request, part),
             ShardMessage::Describe(request, part) => serve_part(&shard, request, part),
             ShardMessage::DescribeProducers(request, part) => serve_part(&shard, request, part),
             ShardMessage::Group {
@@ -159,6 +161,11 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
             ShardMessage::Stats { offsets_max, reply } => {
                 let shard = Rc::clone(&shard);
                 spawn(async move { drop(reply.send(shard.stats(offsets_max).await)) }).detach();
+            }
+            ShardMessage::ShareLags { max, reply } => {
+                let shard = Rc::clone(&shard);
+                let router = super::Router { shard };
+                spawn(async move { drop(reply.send(router.share_lags(max).await)) }).detach();
             }
             ShardMessage::Stop { phase, done } => {
                 // Phases are requested one at a time, so the queue is never full.

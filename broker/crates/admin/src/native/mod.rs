@@ -17,10 +17,12 @@ mod describe_topics;
 mod describe_transactions;
 mod groups;
 mod list_transactions;
+mod mirrors;
 mod offset_delete;
 mod reassignments;
 mod remote;
 mod security;
+mod share_groups;
 
 use corelog_listener::native::{AdminRequest, AdminResponse, Handling};
 use corelog_listener::{Access, record_error};
@@ -41,6 +43,7 @@ pub(crate) fn dispatch(request: AdminRequest<'_>) -> Result<Handling, ApiError> 
         ApiKey::ListGroups => start(request, groups::list),
         ApiKey::DescribeGroups => start(request, groups::describe),
         ApiKey::DeleteGroups => start(request, groups::delete),
+        ApiKey::ShareGroups => start(request, share_groups::handle),
         ApiKey::OffsetDelete => start(request, offset_delete::handle),
         ApiKey::ListTransactions => start(request, list_transactions::handle),
         ApiKey::DescribeTransactions => start(request, describe_transactions::handle),
@@ -52,6 +55,7 @@ pub(crate) fn dispatch(request: AdminRequest<'_>) -> Result<Handling, ApiError> 
         ApiKey::DescribeReplicas => start(request, describe_replicas::handle),
         ApiKey::DescribeRemoteLogs => respond(request, remote::describe),
         ApiKey::RestoreTopic => try_start(request, remote::restore),
+        ApiKey::Mirrors => try_start(request, mirrors::handle),
         ApiKey::ChangeVoter => try_start(request, cluster::change_voter),
         ApiKey::RemoveBroker => try_start(request, cluster::remove_broker),
         ApiKey::FinalizeUpgrade => try_start(request, cluster::finalize_upgrade),

@@ -60,6 +60,17 @@ fn describe(access: &Access, command: &Command) -> Vec<String> {
             "restore topic `{}` from remote log {}",
             topic.topic.name, topic.log_id
         )],
+        Command::CreateMirrors {
+            mirrors,
+            validate_only: false,
+        } => each(mirrors, |it| format!("create mirror `{}`", it.topic.name)),
+        Command::PromoteMirrors {
+            topics,
+            validate_only: false,
+        } => each(topics, |it| match it {
+            TopicSelector::Name(name) => format!("promote mirror `{name}`"),
+            TopicSelector::Id(id) => format!("promote mirror `{}`", topic_name(access, *id)),
+        }),
         Command::DeleteTopics { topics } => each(topics, |it| match it {
             TopicSelector::Name(name) => format!("delete topic `{name}`"),
             TopicSelector::Id(id) => format!("delete topic `{}`", topic_name(access, *id)),
@@ -144,6 +155,7 @@ fn error_codes(outcome: &Outcome) -> Vec<ErrorCode> {
         }
         Outcome::AlterSettings(results) => each(results, code),
         Outcome::ElectLeaders(results) => each(results, |(_, result)| code(result)),
+        Outcome::Mirrors(results) => each(results, code),
         Outcome::Reassign(results) => each(results, code),
         Outcome::Drain(result) => vec![code(result)],
         Outcome::UnregisterBroker(result) => vec![code(result)],

@@ -127,6 +127,17 @@ impl<'a> ClusterAdmin<'a> {
         }
     }
 
+    /// `command` creates or promotes mirrors.
+    pub(crate) async fn change_mirrors(
+        &self,
+        command: Command,
+    ) -> Result<Vec<Result<TopicId, TopicError>>, ControllerError> {
+        match send_audited(self.0, command).await? {
+            Outcome::Mirrors(results) => Ok(results),
+            other => wrong_outcome(&other),
+        }
+    }
+
     pub(crate) async fn restore_topic(
         &self,
         topic: RestoredTopic,

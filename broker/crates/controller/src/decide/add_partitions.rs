@@ -95,9 +95,15 @@ fn addition(
         factor,
         assignment,
     };
+    let mut partitions = new_partitions::place(image, placer, &new)?;
+    if let Some(epochs) = topic.mirror_epochs() {
+        for partition in &mut partitions {
+            partition.leader_epoch = epochs.lowest_current();
+        }
+    }
     Ok(MetadataRecord::PartitionsAdded {
         id: topic.id,
         first: PartitionIndex::new(now),
-        partitions: new_partitions::place(image, placer, &new)?,
+        partitions,
     })
 }

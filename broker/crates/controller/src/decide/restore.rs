@@ -13,7 +13,7 @@ use super::remote::known_log_ids;
 use super::{ControllerConfig, Decision};
 
 /// These leave room for the elections and the records that follow.
-const LEADER_EPOCH_MAX: i32 = i32::MAX / 2;
+pub(super) const LEADER_EPOCH_MAX: i32 = i32::MAX / 2;
 const OFFSET_MAX: i64 = i64::MAX / 2;
 
 pub(super) fn restore_topic(

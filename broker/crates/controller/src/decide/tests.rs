@@ -8,6 +8,7 @@ mod elections;
 mod features;
 mod fixture;
 mod log_comparison;
+mod mirrors;
 mod moves;
 mod pause;
 mod placement;

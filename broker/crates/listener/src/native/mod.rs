@@ -19,6 +19,7 @@ mod init_producer_id;
 mod large_produce;
 mod list_offsets;
 pub mod metadata;
+mod mirror_append;
 mod outbox;
 mod produce;
 mod receiver;

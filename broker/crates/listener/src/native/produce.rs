@@ -208,7 +208,7 @@ pub(super) fn admission_deadline(metadata: &[u8], arrived_at: Instant) -> Option
     (produce.acks != Acks::None).then(|| deadline(arrived_at, produce.timeout_ms))
 }
 
-fn deadline(start: Instant, timeout_ms: u32) -> Instant {
+pub(super) fn deadline(start: Instant, timeout_ms: u32) -> Instant {
     start + Duration::from_millis(timeout_ms.into()).min(MAX_TIMEOUT)
 }
 

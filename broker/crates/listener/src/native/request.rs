@@ -8,6 +8,7 @@ use corelog_protocol::native::messages::{
     ApiVersionsRequest, ConsumerGroupHeartbeatRequest, MetadataRequest,
 };
 use corelog_protocol::native::{ApiKey, DecodeError, Message};
+use corelog_security::Operation;
 use corelog_shard::UnprovenLeaderships;
 use corelog_types::ApiError;
 use futures_util::FutureExt;
@@ -20,8 +21,8 @@ use super::outbox::{Outgoing, Reply};
 use super::receiver::Request;
 use super::reply_order::ResponseSequence;
 use super::{
-    api_versions, groups, init_producer_id, list_offsets, metadata, produce, subscribe,
-    transactions,
+    api_versions, groups, init_producer_id, list_offsets, metadata, mirror_append, produce,
+    subscribe, transactions,
 };
 use crate::close::CloseReason;
 use crate::flow::InFlight;
@@ -175,7 +176,10 @@ fn begin(connection: &Rc<Connection>, request: &mut Request) -> Result<Dispatche
             ),
         ));
     };
-    // Only a produce retains the received bytes.
+    if api == ApiKey::MirrorAppend {
+        return mirror_append::begin(connection, request).map(Dispatched::InProgress);
+    }
+    // Only appends retain the received bytes.
     request.charge = None;
     if !request.payload.is_empty() {
         return Err(ApiError::new(
@@ -241,6 +245,12 @@ fn begin(connection: &Rc<Connection>, request: &mut Request) -> Result<Dispatche
         ApiKey::OffsetCommit => {
             let response = groups::commit(Rc::clone(server), access, decode(request)?);
             reply(response, Reply::OffsetCommit)
+        }
+        ApiKey::MirrorOffsetCommit => {
+            let asked = decode(request)?;
+            access.check_cluster(Operation::Alter)?;
+            let response = groups::commit_copies(Rc::clone(server), access, asked);
+            reply(response, |it| Reply::Admin(Box::new(it)))
         }
         ApiKey::OffsetFetch => {
             let response = groups::fetch(Rc::clone(server), access, decode(request)?);

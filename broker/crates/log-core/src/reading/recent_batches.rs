@@ -88,29 +88,26 @@ impl PartitionLog {
         Ok(false)
     }
 
-    /// Whether the log proves that the stored batch with the sequences of `batch` has other keys or
-    /// values. An original that is gone, compacted, unreadable or too large proves nothing.
+    /// Whether the stored batch with the sequences of `batch` has other keys or values. `None` if
+    /// that batch is gone, compacted, unreadable or too large.
     #[doc(hidden)]
-    pub async fn differs_from_original(&self, batch: &BatchView<'_>) -> bool {
+    pub async fn differs_from_original(&self, batch: &BatchView<'_>) -> Option<bool> {
         let original = self.with_producers(|all| {
             let producer = all.get(batch.producer_id()?)?;
             producer.find(batch.base_sequence()?, batch.last_offset_delta())
         });
-        let Some(offset) = original.map(|it| it.base_offset) else {
-            return false;
-        };
+        let offset = original?.base_offset;
         // A series of retries must not hold the shard.
         yield_now().await;
         let stored = match self.read_one_batch(offset).await {
             Ok(read) if read.bytes <= MAX_COMPARED_BYTES => read.to_bytes(),
-            _ => return false,
+            _ => return None,
         };
-        BatchView::parse(&stored).is_ok_and(|(stored, _)| {
-            stored.base_offset() == offset
-                && stored.record_count() == batch.record_count()
-                && stored.header().crc != batch.header().crc
-                && keys_or_values_differ(&stored, batch) == Some(true)
-        })
+        let (stored, _) = BatchView::parse(&stored).ok()?;
+        if stored.base_offset() != offset || stored.record_count() != batch.record_count() {
+            return None;
+        }
+        Some(stored.header().crc != batch.header().crc && keys_or_values_differ(&stored, batch)?)
     }
 
     /// Of the batch that begins at `offset`, if there is one.

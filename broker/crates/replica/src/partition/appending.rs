@@ -216,11 +216,17 @@ pub(super) async fn finish_append(inner: &Rc<PartitionInner>, waiting: WaitingAp
     if let Some(rejection) = closed.or_else(|| inner.deposed_since(role_generation)) {
         return inner.reject(reply, rejection);
     }
+    let is_kafka = matches!(origin, AppendOrigin::KafkaClient { .. });
     if let Some(duplicates) = duplicates.among(&command.batches)
-        && matches!(origin, AppendOrigin::KafkaClient { .. })
+        && (is_kafka || inner.mirror.get().is_some())
     {
         // Boxed, so that this rare path does not enlarge the future.
-        let check = Box::pin(check_recent_batches(inner, duplicates, command.deadline));
+        let check = Box::pin(check_recent_batches(
+            inner,
+            duplicates,
+            is_kafka,
+            command.deadline,
+        ));
         if let Err(rejection) = check.await {
             return inner.reject_with_proof(reply, rejection);
         }
@@ -338,11 +344,7 @@ fn record_append(
     };
     if result.is_ok() {
         assert!(records > 0, "a checked produce holds records");
-        inner.metrics.produce_records.add(records);
-        inner.traffic.produce_records.add(records);
-        inner.metrics.produce_bytes.add(bytes);
-        inner.traffic.produce_bytes.add(bytes);
-        inner.log.time_append();
+        inner.count_produced(records, bytes);
         let acks = inner.note_acks(attempt.acks, end_offset);
         if let Some(reply) = reply {
             return with_completions(|completions| {
@@ -383,8 +385,12 @@ pub(super) async fn append_marker(
     if let Err(rejection) = checked {
         return inner.reject(reply, rejection);
     }
+    let is_skipped = inner.has_only_source_transactions();
+    if is_skipped && let Err(rejection) = Box::pin(inner.skip_marker(marker)).await {
+        return inner.reject(reply, rejection);
+    }
     let mut completions = PartitionCompletions::default();
-    if inner.on_marker(marker) {
+    if !is_skipped && inner.on_marker(marker) {
         let offset = inner.log.log_end_offset();
         let (leader_epoch, role_generation) = inner.leadership();
         let append = inner
@@ -455,7 +461,16 @@ fn respond_to_retry(
 }
 
 impl PartitionInner {
-    fn leadership(&self) -> (LeaderEpoch, RoleGeneration) {
+    #[inline]
+    pub(super) fn count_produced(&self, records: u64, bytes: u64) {
+        self.metrics.produce_records.add(records);
+        self.traffic.produce_records.add(records);
+        self.metrics.produce_bytes.add(bytes);
+        self.traffic.produce_bytes.add(bytes);
+        self.log.time_append();
+    }
+
+    pub(super) fn leadership(&self) -> (LeaderEpoch, RoleGeneration) {
         let replica = self.replica.borrow();
         (replica.leader_epoch(), replica.role_generation())
     }

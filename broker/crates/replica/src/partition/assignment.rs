@@ -1,5 +1,6 @@
 //! A partition's leader, ISR and replica set, as the cluster metadata gives them to one replica.
 
+use corelog_metadata::MirrorEpochs;
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, RouteHint};
 use corelog_types::ApiError;
 
@@ -21,6 +22,8 @@ pub struct Assignment<'a> {
     pub in_sync_replicas: &'a [BrokerId],
     /// The leader was elected uncleanly, so followers may have to truncate committed records.
     pub is_recovering: bool,
+    /// Set if the topic was created as a mirror.
+    pub mirror: Option<MirrorEpochs>,
 }
 
 /// A partition's leader, relative to the local broker.
@@ -45,6 +48,7 @@ impl Assignment<'_> {
             min_in_sync: 1,
             in_sync_replicas: ONLY,
             is_recovering: false,
+            mirror: None,
         }
     }
 

@@ -53,4 +53,10 @@ canaries! {
     RemoteReadAwaited,
     /// A response sends the records that it has read again without comparing their checksums.
     RereadNotVerified,
+    /// A mirror appends without comparing its log end offset with the expected one.
+    MirrorEndUnchecked,
+    /// The leader epochs of a mirror's source end where the mirror begins.
+    SourceEpochsEndAtStart,
+    /// A transaction that is open in a mirror is aborted as hanging.
+    MirrorTransactionAborted,
 }

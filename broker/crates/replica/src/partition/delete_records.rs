@@ -50,7 +50,7 @@ impl Partition {
         }
     }
 
-    async fn delete_before(&self, start: Offset) -> Result<(), ApiError> {
+    pub(super) async fn delete_before(&self, start: Offset) -> Result<(), ApiError> {
         let inner = Rc::clone(&self.inner);
         let role_generation = inner.replica.borrow().role_generation();
         let followers_have_it = || self.inner.propose_log_start(start) >= start;

@@ -5,7 +5,12 @@
 //! OffsetForLeaderEpoch must return the end of earlier epochs right away, also for an empty log.
 //! Epochs that ended below the log start offset are reported as ending at it.
 
+use std::cell::Cell;
+
+use corelog_metadata::MirrorEpochs;
 use corelog_protocol::{LeaderEpoch, Offset};
+
+use super::canary::{Canary, is_planted};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LeaderEpochs<'a> {
@@ -22,6 +27,16 @@ impl LeaderEpochs<'_> {
     /// the log starts later. `None` if `asked` is newer than any known epoch, which means that the
     /// caller has read a different or longer log.
     pub(super) fn end_of(self, asked: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        self.end_for_consumer(asked, &Cell::new(None))
+    }
+
+    /// Like [`LeaderEpochs::end_of`], but the epochs of a mirror's source end with the copied
+    /// batches. `mirror` is not loaded for a tailing consumer.
+    pub(super) fn end_for_consumer(
+        self,
+        asked: LeaderEpoch,
+        mirror: &Cell<Option<MirrorEpochs>>,
+    ) -> Option<(LeaderEpoch, Offset)> {
         let written = self.latest_written();
         let latest = written.map_or(self.current, |written| written.max(self.current));
         if asked > latest {
@@ -30,6 +45,11 @@ impl LeaderEpochs<'_> {
         if asked == latest || self.is_foreign() {
             return Some((asked, self.log_end));
         }
+        if let Some(mirror) = mirror.get().filter(|it| asked < it.first)
+            && !is_planted(Canary::SourceEpochsEndAtStart)
+        {
+            return Some((asked, self.copied_end(mirror).max(self.log_start)));
+        }
         let after = self.written.partition_point(|(epoch, _)| *epoch <= asked);
         // If no later epoch has a record, the current one starts at the log end offset.
         let end = self.written.get(after);
@@ -37,6 +57,13 @@ impl LeaderEpochs<'_> {
         let known = self.written[..after].last();
         let known = known.filter(|_| end > self.log_start);
         Some((known.map_or(asked, |(epoch, _)| *epoch), end))
+    }
+
+    /// Where a mirror's promoted epoch begins, and until then the log end offset.
+    pub(super) fn copied_end(self, mirror: MirrorEpochs) -> Offset {
+        let is_copied = |epoch| mirror.promoted.is_none_or(|promoted| epoch < promoted);
+        let produced = self.written.iter().find(|(epoch, _)| !is_copied(*epoch));
+        produced.map_or(self.log_end, |(_, first)| *first)
     }
 
     /// The epoch of the record at `offset`; the current epoch at the log end offset.
@@ -161,6 +188,30 @@ mod tests {
         }
         let next = with(log, |epochs| epochs.next_record_epoch());
         assert_eq!(next, Some(LeaderEpoch::new(6)));
+    }
+
+    #[test]
+    fn the_epochs_of_a_mirrors_source_end_with_the_copied_batches() {
+        let copying: Log = (&[(100, 0), (102, 50)], 104, 0, 80);
+        let produced: Log = (&[(100, 0), (102, 50), (105, 80)], 106, 0, 95);
+        let shortened: Log = (&[(105, 80)], 106, 90, 95);
+        for (log, promoted, asked, end) in [
+            (copying, None, 7, 80),
+            (copying, None, 100, 50),
+            (copying, Some(104), 7, 80),
+            (produced, Some(104), 0, 80),
+            (produced, Some(105), 99, 80),
+            (produced, Some(104), 105, 95),
+            (shortened, Some(104), 7, 90),
+        ] {
+            let mirror = Cell::new(Some(MirrorEpochs {
+                first: LeaderEpoch::new(100),
+                promoted: promoted.map(LeaderEpoch::new),
+            }));
+            let asked = LeaderEpoch::new(asked);
+            let found = with(log, |epochs| epochs.end_for_consumer(asked, &mirror));
+            assert_eq!(found, Some((asked, Offset::new(end))), "{log:?}");
+        }
     }
 
     /// A log imported from a cluster with higher leader epochs.

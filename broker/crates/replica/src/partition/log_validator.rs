@@ -198,7 +198,7 @@ impl LogValidator {
 
 /// Rejects message formats 0 and 1 (before Kafka 0.11), whose magic byte is at the same position as
 /// a batch's. They get INVALID_RECORD rather than CORRUPT_MESSAGE, since a retry cannot help.
-fn reject_old_formats(payload: &[u8]) -> Result<(), ApiError> {
+pub(super) fn reject_old_formats(payload: &[u8]) -> Result<(), ApiError> {
     const MAGIC: usize = 16;
     match payload.get(MAGIC) {
         Some(magic @ (0 | 1)) => Err(ApiError::new(

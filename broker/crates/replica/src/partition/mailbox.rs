@@ -19,6 +19,7 @@ use corelog_runtime::{Instant, Notify, oneshot};
 use corelog_types::{ApiError, Marker, ProducerIdAndEpoch};
 
 use super::batches::{Batches, BatchesRef};
+use super::mirror_batches::MirrorRange;
 use super::replication::{FollowerCommand, FollowerPosition};
 use super::reply::ProduceTicket;
 use super::request::ProduceCommand;
@@ -72,6 +73,8 @@ pub enum Origin {
     Coordinator,
     /// The batch is this marker.
     Marker(Box<Marker>),
+    /// The batches are another cluster's. Only the partition's writer appends them.
+    Mirror(Box<MirrorRange>),
 }
 
 /// The protocol whose rules apply to a produce. The broker's own appends follow the native ones.

@@ -11,6 +11,7 @@
 //! |---|---|
 //! | `appending`, `log_validator`, `record_validator`, `producers` | Produce: validation and deduplication |
 //! | `verification`, `transactions` | transaction verification |
+//! | `mirroring`, `mirror_batches` | MirrorAppend: another cluster's batches |
 //! | `reading`, `fetch_handle` | Fetch and ListOffsets |
 //! | `record_locations`, `rereading` | the records that a waiting response has released |
 //! | `roles` | transitions between leader and follower |
@@ -46,6 +47,8 @@ mod local_retention;
 mod log_summary;
 mod log_validator;
 mod mailbox;
+mod mirror_batches;
+mod mirroring;
 mod preparation;
 mod produce_hold;
 mod producers;
@@ -86,6 +89,7 @@ pub use leader_transfer::{TransferGuard, TransferOffer};
 pub(crate) use lease_probes::{LeaseProbes, SharedLeaseProbes};
 pub use local_retention::StoredOffsets;
 pub use mailbox::{Origin, ProduceProtocol};
+pub use mirroring::MirrorCommand;
 pub use reading::{PartitionRead, ReadFrom};
 pub use record_locations::{RecordLocations, RecordRange};
 pub use remote_reading::TierOffset;
@@ -115,6 +119,7 @@ use corelog_config::TopicConfig;
 use corelog_log::{
     AppendReservation, LogFailure, PartitionLog, Producer, Producers, RetentionRules, ShardLog,
 };
+use corelog_metadata::MirrorEpochs;
 use corelog_protocol::record::EndMarker;
 use corelog_protocol::{
     Acks, BrokerId, Durability, ErrorCode, LeaderEpoch, Offset, PartitionIndex, RouteHint,
@@ -193,6 +198,7 @@ struct PartitionInner {
     // Seldom used.
     this: Weak<PartitionInner>,
     retention: Cell<RetentionRules>,
+    mirror: Cell<Option<MirrorEpochs>>,
     /// `None` unless the topic has a remote log.
     tier: RefCell<Option<Box<Tier>>>,
     verifications: RefCell<VerificationStates<verification::VerificationWaiter>>,
@@ -273,6 +279,7 @@ impl Partition {
             log,
             shard_log,
             retention: Cell::new(retention),
+            mirror: Cell::new(assignment.mirror),
             tier: RefCell::default(),
             mailbox: Mailbox::new(mailbox_capacity),
             verifications: RefCell::default(),

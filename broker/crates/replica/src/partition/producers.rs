@@ -15,6 +15,9 @@
 //! transactions in every epoch above 0. Sarama before 1.46.3 sends new records under old sequences
 //! in those cases. The sequences alone decide if the original is gone, compacted or unreadable, or
 //! if the records exceed 4 MiB.
+//!
+//! In a promoted mirror, producers of two clusters may share an id, so every retry is compared. The
+//! retry of a copied batch is acknowledged only if the comparison succeeds.
 
 use std::pin::pin;
 
@@ -100,11 +103,13 @@ pub(crate) fn check_sequences(
     })
 }
 
-/// Checks that each duplicate repeats one of its producer's last five batches. Sarama before 1.46.3
-/// sends new records under an old sequence, and depends on their rejection.
+/// Checks that each duplicate repeats its original, which in Kafka's protocol must be one of its
+/// producer's last five batches. Sarama before 1.46.3 sends new records under an old sequence, and
+/// depends on their rejection.
 pub(super) async fn check_recent_batches(
     inner: &PartitionInner,
     duplicates: &[u8],
+    is_kafka: bool,
     deadline: Instant,
 ) -> Result<(), ApiError> {
     let role_generation = inner.replica.borrow().role_generation();
@@ -125,10 +130,14 @@ pub(super) async fn check_recent_batches(
                 batch.last_offset_delta,
                 in_store,
             );
-            Ok::<_, LookupError>(
-                is_recent.await?
-                    && !(batch.may_reuse_sequence() && log.differs_from_original(&view).await),
-            )
+            if is_kafka && !is_recent.await? {
+                return Ok::<_, LookupError>(false);
+            }
+            if !batch.may_reuse_sequence() && inner.mirror.get().is_none() {
+                return Ok(true);
+            }
+            let differs = log.differs_from_original(&view).await;
+            Ok(!differs.unwrap_or_else(|| batch.repeats_copied_sequences(inner)))
         });
         let found = timeout(deadline.duration_since(now()), inner.unless_deposed(lookup)).await;
         inner
@@ -237,6 +246,18 @@ impl ProducerBatchInfo {
     fn may_reuse_sequence(&self) -> bool {
         self.base_sequence == Sequence::ZERO
             || (self.epoch > ProducerEpoch::ZERO && !self.is_transactional)
+    }
+
+    /// Whether the original came from a mirror's source.
+    fn repeats_copied_sequences(&self, inner: &PartitionInner) -> bool {
+        let find = |all: &mut Producers| {
+            all.get(self.id)?
+                .find(self.base_sequence, self.last_offset_delta)
+        };
+        let found = inner.mirror.get().zip(inner.log.with_producers(find));
+        found.is_some_and(|(mirror, original)| {
+            original.base_offset < inner.with_leader_epochs(|it| it.copied_end(mirror))
+        })
     }
 
     fn not_a_retry(&self) -> ApiError {

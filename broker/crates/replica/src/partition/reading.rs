@@ -170,7 +170,8 @@ impl Partition {
                 inner.with_leader_epochs(|epochs| epochs.next_record_epoch()),
             ),
             OffsetSpec::EpochEnd(epoch) => {
-                let found = inner.with_reader_epochs(|epochs| epochs.end_of(epoch));
+                let found =
+                    inner.with_reader_epochs(|it| it.end_for_consumer(epoch, &inner.mirror));
                 ListedOffset {
                     offset: found.map(|(_, end)| end),
                     timestamp: None,
@@ -302,7 +303,7 @@ impl PartitionInner {
             isolation: command.isolation,
         };
         let replica = self.replica.borrow();
-        let end_of = |epoch| self.with_reader_epochs(|epochs| epochs.end_of(epoch));
+        let end_of = |epoch| self.with_reader_epochs(|it| it.end_for_consumer(epoch, &self.mirror));
         let decision = match source {
             ReadFrom::Leader => replica.check_read(request, end_of),
             ReadFrom::AnyReplica => replica.check_follower_read(request, end_of),

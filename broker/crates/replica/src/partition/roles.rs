@@ -29,6 +29,7 @@ impl Partition {
             inner.log.set_config(log_config);
         }
         inner.retention.set(RetentionRules::from(config));
+        inner.mirror.set(assignment.mirror);
         let mut completions = PartitionCompletions::default();
         let change = {
             let mut replica = inner.replica.borrow_mut();

@@ -281,8 +281,14 @@ async fn write_in_order(inner: Rc<PartitionInner>, mut first: Option<Work>) {
 }
 
 async fn append_queued(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
-    if let Origin::Marker(marker) = &produce.origin {
-        return append_marker(inner, marker, produce.command, produce.reply).await;
+    match &produce.origin {
+        Origin::Marker(marker) => {
+            return append_marker(inner, marker, produce.command, produce.reply).await;
+        }
+        Origin::Mirror(range) => {
+            return Box::pin(inner.append_mirrored(**range, produce.command, produce.reply)).await;
+        }
+        _ => {}
     }
     // Its producer would not send it again after an error.
     if produce.command.acks == Acks::None && inner.is_offered() {

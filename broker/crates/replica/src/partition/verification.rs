@@ -105,11 +105,14 @@ impl Partition {
     }
 
     /// The open transactions whose producers have not written since `before_ms`, each with its
-    /// first offset. Empty on a follower.
+    /// first offset. Empty on a follower, and in a mirror.
     #[doc(hidden)]
     pub fn transactions_idle_since(&self, before_ms: i64) -> Vec<(ProducerIdAndEpoch, Offset)> {
         let log = &self.inner.log;
-        if log.first_unstable_offset().is_none() || self.epoch_if_leader().is_none() {
+        if log.first_unstable_offset().is_none()
+            || self.epoch_if_leader().is_none()
+            || self.inner.has_only_source_transactions()
+        {
             return Vec::new();
         }
         log.with_producers(|producers| {
@@ -214,10 +217,12 @@ pub(super) fn unverified_producer(
     match origin {
         Origin::Transaction(context) => maybe_start_verification(inner, acks, batches, context),
         Origin::Coordinator => check_all_verified(inner, batches).map(|()| None),
-        Origin::Client | Origin::Forwarded | Origin::Marker(_) => Err(ApiError::new(
-            ErrorCode::InvalidTxnState,
-            "the batch belongs to a transaction, and its request names no transactional id",
-        )),
+        Origin::Client | Origin::Forwarded | Origin::Marker(_) | Origin::Mirror(_) => {
+            Err(ApiError::new(
+                ErrorCode::InvalidTxnState,
+                "the batch belongs to a transaction, and its request names no transactional id",
+            ))
+        }
     }
 }
 
@@ -346,7 +351,7 @@ fn request_verification(
     context.verification_queue.not_empty.notify_waiters();
 }
 
-fn open_transaction(producer: &Producer) -> Option<(ProducerIdAndEpoch, Offset)> {
+pub(super) fn open_transaction(producer: &Producer) -> Option<(ProducerIdAndEpoch, Offset)> {
     let (id, epoch) = (producer.id(), producer.epoch());
     Some((ProducerIdAndEpoch { id, epoch }, producer.open_since()?))
 }

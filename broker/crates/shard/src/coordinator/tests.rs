@@ -115,6 +115,7 @@ async fn commit(router: &Router, number: usize, offset: i64) -> Result<(), ApiEr
         // Large, so that a test fills a segment quickly.
         metadata: "so far".repeat(600),
         retention_ms: None,
+        copy: None,
     };
     let command = Command::CommitOffsets {
         by: MemberIdentity::default(),

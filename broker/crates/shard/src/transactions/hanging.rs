@@ -4,6 +4,8 @@
 //! Verification normally prevents them. They can remain after a coordinator's records were lost or
 //! a partition was restored from a backup. Each blocks all read_committed consumers of its
 //! partition.
+//!
+//! No coordinator knows the open transactions of a mirror either. Its leader protects them.
 
 use std::time::Duration;
 

@@ -16,6 +16,8 @@
 //! [`tiered`] adds an object store with faults of its own, and restores another cluster from it.
 //! In [`bucket`] copies of a cluster share its store, objects vanish, and a year passes.
 //! In [`stalled_consumers`] a log changes while responses from it are half sent.
+//! In [`share_groups`] the members of a share group empty a queue.
+//! In [`mirrors`] two copiers append another cluster's batches.
 //!
 //! A failure prints the timeline of injected faults. `RUST_LOG=info` adds the brokers' logs.
 
@@ -35,6 +37,7 @@ mod finite_disks;
 mod half_dead;
 mod load;
 mod log_verify;
+mod mirrors;
 mod model;
 mod no_harm;
 mod overrides;
@@ -46,6 +49,7 @@ mod random;
 mod runner;
 mod scenarios;
 mod self_care;
+mod share_groups;
 mod stalled_consumers;
 mod store_setup;
 mod tiered;

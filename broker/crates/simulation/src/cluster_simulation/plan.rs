@@ -11,6 +11,7 @@ use corelog_protocol::BrokerId;
 use super::finite_disks::{Incident, Remedy, Story};
 use super::no_harm::Setup;
 use super::random::{draw, once_in, pick};
+use super::share_groups::ShareSettings;
 
 pub(super) const PORT: u16 = 9190;
 pub(super) const KAFKA_PORT: u16 = 9092;
@@ -104,6 +105,7 @@ pub(super) struct Plan {
     detects_outliers: bool,
     /// The zones and settings of [`super::no_harm`].
     setup: Option<Setup>,
+    pub(super) share_settings: Option<ShareSettings>,
 }
 
 impl Plan {
@@ -144,6 +146,7 @@ impl Plan {
             has_finite_disks: false,
             detects_outliers: true,
             setup: None,
+            share_settings: None,
         }
     }
 
@@ -355,6 +358,24 @@ impl Plan {
         }
     }
 
+    /// For [`super::mirrors`].
+    pub(super) fn mirrors() -> Self {
+        let plan = if once_in(8) {
+            Self::single_broker()
+        } else {
+            Self::cluster()
+        };
+        Self {
+            nodes: plan.nodes.min(pick(&[3, 3, 4])),
+            grows: false,
+            length: Duration::from_millis(draw(1_500..3_000)),
+            session_ms: 1_000,
+            offsets_partitions: 1,
+            detects_outliers: false,
+            ..plan
+        }
+    }
+
     /// For [`super::bucket`].
     pub(super) fn bucket(nodes: usize) -> Self {
         Self {
@@ -376,6 +397,40 @@ impl Plan {
             has_long_tails: once_in(2),
             scrubs_promptly,
             ..Self::bucket(nodes)
+        }
+    }
+
+    /// For [`super::share_groups`]. Small clusters and short runs, so that a seed is cheap.
+    pub(super) fn share_groups() -> Self {
+        let plan = match once_in(6) {
+            true => Self {
+                shard_counts: &[1, 2, 3, 4],
+                ..Self::single_broker()
+            },
+            false => Self {
+                nodes: 3,
+                shard_counts: &[1, 1, 1, 2],
+                dedicated: 0..0,
+                has_moves: once_in(3),
+                loses_a_disk: once_in(8),
+                ..Self::tiered()
+            },
+        };
+        Self {
+            has_early_faults: false,
+            length: Duration::from_millis(draw(1_200..2_500)),
+            session_ms: 1_000,
+            offsets_partitions: 1,
+            detects_outliers: false,
+            ..plan
+        }
+    }
+
+    pub(super) fn with_share_group(self, settings: ShareSettings) -> Self {
+        Self {
+            has_consumers: true,
+            share_settings: Some(settings),
+            ..self
         }
     }
 
@@ -520,6 +575,9 @@ impl Plan {
         config.log_cleaner_io_buffer_size = ByteSize::kib(32);
         config.group_consumer_session_timeout = Duration::from_millis(1_500);
         config.group_consumer_heartbeat_interval = Duration::from_millis(200);
+        if let Some(settings) = self.share_settings {
+            settings.configure(&mut config);
+        }
         config
     }
 }

@@ -157,7 +157,7 @@ pub(super) async fn await_and_verify(cluster: &Rc<Cluster>, scenario: LocalBoxFu
 
 /// Fails if a broker found corruption on a healthy disk. Automatic repair would otherwise mask
 /// corruption caused by the broker itself.
-fn check_healthy_disks(cluster: &Cluster) {
+pub(super) fn check_healthy_disks(cluster: &Cluster) {
     let mut findings = vec!["the metadata of this node cannot be used"];
     // In other scenarios a disk may fail, or a replica may lose what its durability allows.
     if cluster.plan.bad_disks > 0 {

@@ -58,6 +58,7 @@ impl Metadata {
             partition_epoch: self.partition_epoch,
             replicas: &self.replicas,
             min_in_sync: self.minimum,
+            mirror: None,
             in_sync_replicas: &self.in_sync,
             is_recovering: self.is_recovering,
         }

@@ -5,4 +5,6 @@ use corelog_runtime::canaries;
 canaries! {
     /// An offset is read back while its transaction is open.
     PendingOffsetsShown,
+    /// An offset from a mirror's source replaces one that was committed here.
+    MovedGroupOverwritten,
 }

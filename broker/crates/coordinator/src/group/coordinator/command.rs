@@ -11,6 +11,7 @@ use uuid::Uuid;
 use super::CoordinatorError;
 use super::offsets::OffsetAndMetadata;
 use crate::group::consumer::{Heartbeat, HeartbeatReply, Topics};
+use crate::group::share::{ShareCommand, ShareGroupState, ShareHeartbeat, ShareResponse};
 use crate::group::{classic, consumer};
 
 /// The time and metadata against which a command is handled.
@@ -60,6 +61,7 @@ pub enum Command {
     Describe,
     /// Deletes an empty group and its offsets. Must be repeated if the tombstones exceed one batch.
     Delete,
+    Share(ShareCommand),
 }
 
 /// The member that an offset request claims to come from.
@@ -92,6 +94,16 @@ pub struct Commit {
     pub metadata: String,
     /// Replaces `offsets.retention.minutes`. Only versions 2 to 4 of Kafka's OffsetCommit have it.
     pub retention_ms: Option<i64>,
+    /// Set if the offset comes from a mirror's source.
+    pub copy: Option<OffsetCopy>,
+}
+
+/// A copied offset replaces only an earlier copy, so a group that has moved here is never set back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OffsetCopy {
+    /// Copies, and only copies, have a leader epoch up to this one.
+    pub last_epoch: LeaderEpoch,
+    pub may_lower: bool,
 }
 
 /// The response to a [`Command`].
@@ -115,6 +127,7 @@ pub enum Response {
         /// False if offsets remain and the command must be repeated.
         is_complete: bool,
     },
+    Share(ShareResponse),
 }
 
 /// One topic's committed offsets; `None` for partitions without a commit.
@@ -141,6 +154,7 @@ pub enum GroupKind {
     Consumer,
     /// Also the kind of groups that only have offsets, as in Kafka.
     Classic,
+    Share,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -152,11 +166,12 @@ pub struct ListedGroup {
     pub protocol_type: String,
 }
 
-/// The states of groups of both kinds.
+/// The states of groups of all kinds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupState {
     Consumer(consumer::GroupState),
     Classic(classic::GroupState),
+    Share(ShareGroupState),
 }
 
 impl Command {
@@ -189,6 +204,8 @@ impl Command {
             Self::CommitOffsets { by, .. } | Self::CommitInTransaction { by, .. } => {
                 by.epoch.is_none()
             }
+            Self::Share(ShareCommand::Heartbeat(it)) => it.member_epoch == ShareHeartbeat::JOIN,
+            Self::Share(ShareCommand::AlterOffsets(_)) => true,
             _ => false,
         }
     }
@@ -199,6 +216,7 @@ impl fmt::Display for GroupState {
         match self {
             Self::Consumer(state) => state.fmt(f),
             Self::Classic(state) => state.fmt(f),
+            Self::Share(state) => state.fmt(f),
         }
     }
 }

@@ -3,7 +3,7 @@
 //! A [`Coordinator`] turns a command into a [`Decision`]: records to append, and a result to send
 //! once those and all earlier records are durable. Reads wait too, because they may reflect state
 //! that is not durable yet. The coordinator keeps the offsets itself, and delegates membership to
-//! each group's classic or consumer state machine.
+//! each group's classic, consumer or share state machine.
 //!
 //! After a failed append the coordinator is discarded and rebuilt from its log:
 //! [`Coordinator::apply`] for plain records, [`Coordinator::apply_in_transaction`] and
@@ -18,6 +18,7 @@
 //! | `migration` | classic requests in a consumer group, and downgrade |
 //! | `commits` | offset commit and fetch validation |
 //! | `offsets` | one group's committed offsets |
+//! | `share` | the commands for a share group |
 //! | `expiry` | offset expiration |
 //! | `pending` | offsets of open transactions |
 //! | `records` | conversion to and from Kafka's records |
@@ -35,14 +36,15 @@ mod migration;
 mod offsets;
 mod pending;
 mod records;
+mod share;
 #[cfg(test)]
 mod tests;
 
-pub use all_committed::{AllCommitted, CommittedPage};
+pub use all_committed::{AllCommitted, CommittedGroup, CommittedPage};
 pub use budget::GroupBudget;
 pub use command::{
     Command, Commit, CommittedTopic, Description, GroupKind, GroupState, ListedGroup,
-    MemberIdentity, RequestContext, Response,
+    MemberIdentity, OffsetCopy, RequestContext, Response,
 };
 pub use config::CoordinatorConfig;
 pub use error::CoordinatorError;
@@ -58,12 +60,15 @@ use corelog_runtime::Instant;
 use corelog_types::{GroupId, MemberId};
 
 use crate::group::classic::Token;
+use crate::group::share::{ShareCommand, ShareGroupRecord};
 use group::{Group, GroupContext};
 use pending::OpenTransactions;
 
 /// The records to append, already applied in memory, and the result to send once they are durable.
 #[derive(Debug)]
 pub struct Decision {
+    /// Appended before `records`, in the same batch.
+    pub share_group: Option<ShareGroupRecord>,
     pub records: Vec<GroupRecord>,
     /// Appended after `records`, in the transaction of the command's producer.
     pub in_transaction: Vec<GroupRecord>,
@@ -170,6 +175,8 @@ impl Coordinator {
     ) -> Decision {
         let (mut records, mut in_transaction) = (Vec::new(), Vec::new());
         let producer = command.producer();
+        let may_change_kind = matches!(command, Command::Share(_) | Command::Delete);
+        let was_share_group = may_change_kind && self.is_share_group(group_id);
         let result = self.decide(
             group_id,
             command,
@@ -190,11 +197,20 @@ impl Coordinator {
             self.budget.warn(group_id, error, context.now);
         }
         self.remove_or_reschedule(group_id);
+        let has_changed_kind = may_change_kind && self.is_share_group(group_id) != was_share_group;
         Decision {
+            share_group: has_changed_kind.then(|| ShareGroupRecord {
+                group_id: group_id.clone(),
+                is_tombstone: was_share_group,
+            }),
             records,
             in_transaction,
             result,
         }
+    }
+
+    fn is_share_group(&self, group_id: &GroupId) -> bool {
+        self.groups.get(group_id).is_some_and(Group::is_share_group)
     }
 
     fn decide(
@@ -228,7 +244,10 @@ impl Coordinator {
         self.budget.check(growth, &self.config)?;
         let resizes = matches!(
             command,
-            Command::Join(..) | Command::Leave(_) | Command::Delete
+            Command::Join(..)
+                | Command::Leave(_)
+                | Command::Delete
+                | Command::Share(ShareCommand::Heartbeat(_))
         );
         let resizes_by_records = matches!(command, Command::Heartbeat(_) | Command::Sync(_));
         let token = self.next_token;

@@ -7,10 +7,10 @@ use corelog_protocol::kafka::{GroupRecord, OffsetCommit};
 use corelog_protocol::{
     LeaderEpoch, PartitionIndex, ProducerId, Timestamp, TopicId, TransactionOutcome,
 };
-use corelog_types::GroupId;
+use corelog_types::{GroupId, TopicPartition};
 
 use super::canary::{Canary, is_planted};
-use super::command::{Commit, CommittedTopic};
+use super::command::{Commit, CommittedTopic, OffsetCopy};
 use super::pending::Pending;
 use crate::group::consumer::{Topic, Topics};
 
@@ -46,7 +46,7 @@ pub(super) struct Offsets {
 /// One topic's offsets. Holds at least one, committed or pending.
 #[derive(Debug, Default, PartialEq)]
 struct TopicOffsets {
-    /// `None` after replay, because the log stores only topic names.
+    /// `None` after replay, because the log stores topic ids only for share groups.
     topic_id: Option<TopicId>,
     partitions: BTreeMap<PartitionIndex, OffsetAndMetadata>,
     pending: Pending,
@@ -94,6 +94,37 @@ impl Offsets {
     /// Whether there are neither committed nor pending offsets.
     pub(super) fn is_empty(&self) -> bool {
         self.by_topic.is_empty()
+    }
+
+    pub(super) fn has_topic(&self, topic: &str) -> bool {
+        self.by_topic.contains_key(topic)
+    }
+
+    /// The partition's offset, if it is known to belong to the partition's topic id.
+    pub(super) fn get(&self, topic: &str, id: TopicPartition) -> Option<&OffsetAndMetadata> {
+        let known = self.by_topic.get(topic)?;
+        let committed = known.partitions.get(&id.partition);
+        committed.filter(|_| known.topic_id == Some(id.topic_id))
+    }
+
+    /// The topic's offsets, if they are known to belong to `topic_id`.
+    pub(super) fn of_topic(
+        &self,
+        topic: &str,
+        topic_id: TopicId,
+    ) -> impl Iterator<Item = &OffsetAndMetadata> {
+        let known = self
+            .by_topic
+            .get(topic)
+            .filter(|it| it.topic_id == Some(topic_id));
+        known.into_iter().flat_map(|it| it.partitions.values())
+    }
+
+    /// Records the topic id of a replayed offset.
+    pub(super) fn set_topic_id(&mut self, topic: &str, topic_id: TopicId) {
+        if let Some(known) = self.by_topic.get_mut(topic) {
+            known.topic_id = Some(topic_id);
+        }
     }
 
     /// Applies a new or replayed record.
@@ -152,7 +183,27 @@ impl Offsets {
         }
     }
 
-    /// Commits an offset. The topic must exist.
+    #[cold]
+    fn accepts_copy(&self, commit: &Commit, copy: OffsetCopy) -> bool {
+        let known = self.by_topic.get(&commit.topic);
+        let Some(known) = known.filter(|it| it.topic_id.is_none_or(|id| id == commit.topic_id))
+        else {
+            return true;
+        };
+        let is_replaceable = |old: &OffsetAndMetadata| {
+            let is_copy = old.leader_epoch.is_some_and(|it| it <= copy.last_epoch);
+            (is_copy || is_planted(Canary::MovedGroupOverwritten))
+                && (copy.may_lower || old.offset <= commit.offset)
+        };
+        known.pending.last(commit.partition).is_none()
+            && known
+                .partitions
+                .get(&commit.partition)
+                .is_none_or(is_replaceable)
+    }
+
+    /// Commits an offset, unless it is a copy that must not replace the present one. The topic must
+    /// exist.
     pub(super) fn commit(
         &mut self,
         group_id: &GroupId,
@@ -160,6 +211,12 @@ impl Offsets {
         unix_millis: i64,
         records: &mut Vec<GroupRecord>,
     ) {
+        if commit
+            .copy
+            .is_some_and(|it| !self.accepts_copy(&commit, it))
+        {
+            return;
+        }
         let record = self.prepare(group_id, commit, unix_millis, records);
         if let GroupRecord::OffsetCommit {
             topic,
@@ -171,6 +228,25 @@ impl Offsets {
             self.apply(topic, *partition, value.as_ref());
         }
         records.push(record);
+    }
+
+    /// Like [`Offsets::commit`], but even a replay will not take the offset for that of a recreated
+    /// topic.
+    pub(super) fn commit_with_topic_id(
+        &mut self,
+        group_id: &GroupId,
+        commit: Commit,
+        unix_millis: i64,
+        records: &mut Vec<GroupRecord>,
+    ) {
+        let topic_id = commit.topic_id;
+        self.commit(group_id, commit, unix_millis, records);
+        if let Some(GroupRecord::OffsetCommit {
+            value: Some(value), ..
+        }) = records.last_mut()
+        {
+            value.topic_id = topic_id;
+        }
     }
 
     /// Builds an offset's record, which the caller must apply. If the topic was recreated, deletes

@@ -10,7 +10,7 @@ mod offsets;
 pub(super) use find_coordinator::find_coordinators;
 pub use heartbeat::by_topic;
 pub(super) use heartbeat::{ClientInfo, heartbeat};
-pub(super) use offsets::{commit, commit_in_transaction, fetch, fetch_stable};
+pub(super) use offsets::{commit, commit_copies, commit_in_transaction, fetch, fetch_stable};
 
 use corelog_coordinator::group::coordinator::MemberIdentity;
 use corelog_protocol::ErrorCode;

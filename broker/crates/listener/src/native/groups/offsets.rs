@@ -1,14 +1,15 @@
-//! OffsetCommit, OffsetFetch and their transactional variants.
+//! OffsetCommit, OffsetFetch and their variants for transactions and mirrors.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_coordinator::group::coordinator::{
-    Command, Commit, CommittedTopic, MemberIdentity, OffsetAndMetadata, Response,
+    Command, Commit, CommittedTopic, MemberIdentity, OffsetAndMetadata, OffsetCopy, Response,
 };
 use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_protocol::native::messages::{
-    OffsetCommitPartition, OffsetCommitRequest, OffsetCommitResponse, OffsetCommitTopicResponse,
+    MirrorOffsetCommitRequest, MirrorOffsetCommitResponse, OffsetCommitPartition,
+    OffsetCommitRequest, OffsetCommitResponse, OffsetCommitTopicResponse,
     OffsetFetchPartitionResponse, OffsetFetchRequest, OffsetFetchResponse,
     OffsetFetchTopicResponse, OffsetPartitionError, StableOffsetFetchRequest,
     StableOffsetFetchResponse, TopicPartitions, TransactionOffsetCommitRequest,
@@ -25,13 +26,47 @@ use super::{claim, error_parts};
 use crate::access::Access;
 use crate::groups::{self, check_named_once, group_id};
 
+#[derive(Clone, Copy)]
+enum CommitOrigin {
+    Client,
+    MirrorSource { may_lower: bool },
+}
+
 pub(in crate::native) async fn commit(
     server: Rc<Server>,
     access: Rc<Access>,
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
-    let command = |by, commits| Ok(Command::CommitOffsets { by, commits });
-    commit_as(&server, &access, request, command).await
+    commit_as(
+        &server,
+        &access,
+        request,
+        CommitOrigin::Client,
+        plain_commit,
+    )
+    .await
+}
+
+pub(in crate::native) async fn commit_copies(
+    server: Rc<Server>,
+    access: Rc<Access>,
+    request: MirrorOffsetCommitRequest,
+) -> MirrorOffsetCommitResponse {
+    let origin = CommitOrigin::MirrorSource {
+        may_lower: request.may_lower,
+    };
+    let offsets = OffsetCommitRequest {
+        group: request.group,
+        member: None,
+        topics: request.topics,
+    };
+    commit_as(&server, &access, offsets, origin, plain_commit)
+        .await
+        .into()
+}
+
+fn plain_commit(by: MemberIdentity, commits: Vec<Commit>) -> Result<Command, ApiError> {
+    Ok(Command::CommitOffsets { by, commits })
 }
 
 /// `accepted_at`: when the request's connection was accepted.
@@ -63,7 +98,9 @@ pub(in crate::native) async fn commit_in_transaction(
             txn_producer: txn_producer(&request.transactional_id, accepted_at)?,
         })
     };
-    TransactionOffsetCommitResponse(commit_as(&server, &access, offsets, command).await)
+    TransactionOffsetCommitResponse(
+        commit_as(&server, &access, offsets, CommitOrigin::Client, command).await,
+    )
 }
 
 /// Commits the valid offsets. Invalid ones get per-partition errors.
@@ -71,6 +108,7 @@ async fn commit_as(
     server: &Server,
     access: &Access,
     request: OffsetCommitRequest,
+    origin: CommitOrigin,
     command: impl FnOnce(MemberIdentity, Vec<Commit>) -> Result<Command, ApiError>,
 ) -> OffsetCommitResponse {
     let error_response = |rejection: ApiError| {
@@ -104,7 +142,13 @@ async fn commit_as(
         for partition in topic.partitions {
             let index = partition.partition;
             let checked = authorized.clone().and_then(|()| {
-                check_commit(server, found.map(|it| &**it), topic.topic_id, partition)
+                check_commit(
+                    server,
+                    found.map(|it| &**it),
+                    topic.topic_id,
+                    partition,
+                    origin,
+                )
             });
             let (error, error_message) = match checked {
                 Ok(commit) => {
@@ -163,16 +207,32 @@ fn check_commit(
     topic: Option<&TopicImage>,
     topic_id: TopicId,
     commit: OffsetCommitPartition,
+    origin: CommitOrigin,
 ) -> Result<Commit, ApiError> {
     let topic = topic.ok_or_else(|| unknown_topic(topic_id))?;
-    groups::commit_of(
+    let mut checked = groups::commit_of(
         topic,
         commit.partition,
         commit.offset.get(),
         commit.leader_epoch,
         commit.metadata,
         &server.options,
-    )
+    )?;
+    if let CommitOrigin::MirrorSource { may_lower } = origin {
+        let Some(last_epoch) = topic.mirror_epochs().map(|it| it.last_copied()) else {
+            let message = format!(
+                "topic `{}` is no mirror, and takes no copied offsets",
+                topic.name
+            );
+            return Err(ApiError::new(ErrorCode::PolicyViolation, message));
+        };
+        checked.leader_epoch = Some(commit.leader_epoch.unwrap_or_default().min(last_epoch));
+        checked.copy = Some(OffsetCopy {
+            last_epoch,
+            may_lower,
+        });
+    }
+    Ok(checked)
 }
 
 fn unknown_topic(topic_id: TopicId) -> ApiError {

@@ -57,6 +57,7 @@ impl Fixture {
             min_in_sync: self.minimum,
             in_sync_replicas: &ALL[..members],
             is_recovering: false,
+            mirror: None,
         };
         self.in_sync.update(&assignment);
     }

@@ -106,10 +106,25 @@ impl<P> Replica<P> {
     ) -> Result<CheckedBatches, ApiError> {
         self.check_leads()?;
         self.check_leader_epoch(leader_epoch)?;
+        if self.leads_mirror() {
+            return Err(read_only());
+        }
         if acks == Acks::All {
             self.check_min_isr()?;
         }
         self.rules.check(origin, batches, now)
+    }
+
+    /// Checks that another cluster's batches may be appended now. That cluster has validated them.
+    pub(crate) fn check_mirror_append(&self) -> Result<(), ApiError> {
+        self.check_leads()?;
+        if !self.leads_mirror() {
+            return Err(ApiError::new(
+                ErrorCode::PolicyViolation,
+                "the topic takes no copied batches: it has been promoted, or is no mirror",
+            ));
+        }
+        self.check_min_isr()
     }
 
     /// Checks that a marker may be appended now. The topic's validation rules do not apply.
@@ -477,6 +492,15 @@ impl<P> Replica<P> {
             }
         }
     }
+}
+
+/// Retriable, so that a producer that moves early waits for the promotion.
+#[cold]
+fn read_only() -> ApiError {
+    ApiError::new(
+        ErrorCode::NotEnoughReplicas,
+        "the topic is a read-only mirror: `corelog mirror promote` makes it writable",
+    )
 }
 
 fn too_many_retries(original: Produced) -> ApiError {

@@ -64,7 +64,7 @@ impl ReadableState {
 impl<P> Replica<P> {
     /// Validates a fetch on the leader and returns its readable range.
     ///
-    /// `end_of_epoch` is `LeaderEpochs::end_of`.
+    /// `end_of_epoch` is `LeaderEpochs::end_for_consumer`.
     pub(crate) fn check_read(
         &self,
         request: ReadRequest,

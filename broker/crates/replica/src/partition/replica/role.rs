@@ -31,6 +31,8 @@ pub(super) struct LeaderState {
     epoch_start_offset: Option<Offset>,
     /// The replica also led the previous epoch, so any append in progress is its own.
     continues_leading: bool,
+    /// The topic is a mirror that is not promoted.
+    is_read_only: bool,
     /// `None` for a single-replica partition.
     in_sync: Option<Box<IsrTracker>>,
 }
@@ -57,6 +59,7 @@ impl Role {
         let mut leadership = LeaderState {
             epoch_start_offset: None,
             continues_leading: false,
+            is_read_only: false,
             in_sync: None,
         };
         leadership.update(assignment);
@@ -66,6 +69,7 @@ impl Role {
 
 impl LeaderState {
     fn update(&mut self, assignment: &Assignment<'_>) {
+        self.is_read_only = assignment.mirror.is_some_and(|it| it.is_read_only());
         if assignment.is_single_replica() {
             self.in_sync = None;
         } else {
@@ -96,7 +100,10 @@ impl<P> Replica<P> {
                 self.reject_if_under_min_isr(completions);
                 RoleChange::None
             }
-            Role::Leader(_) if is_to_lead && stays_alone => RoleChange::Epoch,
+            Role::Leader(leadership) if is_to_lead && stays_alone => {
+                leadership.update(assignment);
+                RoleChange::Epoch
+            }
             // Followers repeat the divergence check, as in any new epoch.
             Role::Leader(leadership) if is_to_lead && is_next_epoch && !self.is_coordinator_log => {
                 leadership.continues_leading |= leadership.epoch_start_offset.take().is_some();
@@ -171,6 +178,12 @@ impl<P> Replica<P> {
 
     pub(crate) fn leads(&self) -> bool {
         matches!(self.role, Role::Leader(_))
+    }
+
+    /// Whether it leads a mirror that is not promoted.
+    #[inline]
+    pub(crate) fn leads_mirror(&self) -> bool {
+        matches!(&self.role, Role::Leader(it) if it.is_read_only)
     }
 
     pub(crate) fn is_single_replica(&self) -> bool {

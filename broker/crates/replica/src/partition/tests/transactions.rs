@@ -1,5 +1,6 @@
 //! Transactions in one partition. The tests act as the shard and the coordinator.
 
+use corelog_metadata::MirrorEpochs;
 use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::record::{ProducerStamp, coordinator_batch};
 use corelog_protocol::{ProducerEpoch, ProducerId, Sequence, TransactionOutcome};
@@ -10,8 +11,8 @@ use corelog_types::{
 
 use super::*;
 use crate::partition::{
-    Batches, Origin, ProduceProtocol, SubmittedProduce, TransactionContext, Verification,
-    VerificationQueue, next_offset,
+    Batches, MirrorCommand, Origin, ProduceProtocol, SubmittedProduce, TransactionContext,
+    Verification, VerificationQueue, next_offset,
 };
 
 const LONG: Duration = Duration::from_secs(10);
@@ -382,5 +383,45 @@ fn retention_passes_an_open_transaction_only_while_the_disk_is_full() {
         it.rig.disk.leave_room(Some(0));
         assert_eq!(log_start().await, 2);
         assert_eq!(it.last_stable_offset(), 2);
+    });
+}
+
+#[test]
+fn a_mirrors_transaction_is_neither_hanging_nor_ended_until_the_promotion() {
+    simulate_asking(|it| async move {
+        let (partition, source) = (&it.rig.partition, producer(1, 0));
+        let assign = |promoted| {
+            let epochs = MirrorEpochs {
+                first: LeaderEpoch::new(100),
+                promoted,
+            };
+            let assignment = Assignment {
+                mirror: Some(epochs),
+                ..Assignment::alone(epochs.lowest_current())
+            };
+            partition.assign(
+                &assignment,
+                &config(&partition.offsets().durability.to_string()),
+            );
+        };
+        assign(None);
+        let copied = partition.append_to_mirror(MirrorCommand {
+            topic_partition: ID,
+            expected_end: Offset::ZERO,
+            source_start: Offset::ZERO,
+            source_end: Offset::new(1),
+            batches: one_record(source, 0, true),
+            deadline: now() + LONG,
+        });
+        copied.await.result.unwrap();
+        for (promoted, idle, stable) in [(None, 0, 0), (Some(LeaderEpoch::new(101)), 1, 2)] {
+            assign(promoted);
+            assert_eq!(partition.transactions_idle_since(i64::MAX).len(), idle);
+            it.end(source, TransactionOutcome::Abort)
+                .await
+                .result
+                .unwrap();
+            assert_eq!(it.last_stable_offset(), stable);
+        }
     });
 }

@@ -351,6 +351,7 @@ fn assignment(broker: BrokerId, leader: Leader, roles: Roles) -> Assignment<'sta
         min_in_sync: 1,
         in_sync_replicas: roles.in_sync,
         is_recovering: false,
+        mirror: None,
     }
 }
 

@@ -46,6 +46,7 @@ async fn send_over(
             leader_epoch: None,
             metadata: String::new(),
             retention_ms: None,
+            copy: None,
         }],
         producer: producer(id),
         txn_producer: TransactionalProducer {

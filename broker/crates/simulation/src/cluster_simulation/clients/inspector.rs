@@ -74,7 +74,10 @@ pub(in super::super) async fn inspect(cluster: &Rc<Cluster>, waits_for: &RefCell
     });
 }
 
-async fn until_healthy(client: &mut Client, waits_for: &RefCell<String>) -> Arc<MetadataImage> {
+pub(in super::super) async fn until_healthy(
+    client: &mut Client,
+    waits_for: &RefCell<String>,
+) -> Arc<MetadataImage> {
     loop {
         match healthy_image(&client.cluster) {
             Ok(image) => return image,

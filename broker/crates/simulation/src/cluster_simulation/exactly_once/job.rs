@@ -108,6 +108,7 @@ async fn process(
         leader_epoch: None,
         metadata: transaction.to_string(),
         retention_ms: None,
+        copy: None,
     };
     producer
         .commit_offsets(&group(), member.identity(), vec![commit])

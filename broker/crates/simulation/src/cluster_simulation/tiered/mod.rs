@@ -79,7 +79,7 @@ fn tiered_topics_whose_lower_epoch_wins_are_caught() {
 }
 
 /// Gives the cluster an empty store. All nodes cut objects into the same pieces, as real ones do.
-fn add_store(cluster: &Cluster) {
+pub(super) fn add_store(cluster: &Cluster) {
     let (bucket, piece_bytes) = (SimulatedStore::new(random_u64()), pick(&[100, 200, 500]));
     let setup = || StoreSetup::new(bucket, move |config| configure(config, piece_bytes));
     cluster.store.get_or_init(setup);
@@ -115,7 +115,7 @@ fn run(seed: u64) -> Result<RunReport, String> {
     })
 }
 
-fn store_of(cluster: &Cluster) -> SimulatedStore {
+pub(super) fn store_of(cluster: &Cluster) -> SimulatedStore {
     cluster.store.get().unwrap().bucket.borrow().clone()
 }
 
@@ -167,7 +167,7 @@ async fn run_under_faults(cluster: &Rc<Cluster>) {
     }
 }
 
-async fn change_store_faults(cluster: Rc<Cluster>, may_be_away: bool) {
+pub(super) async fn change_store_faults(cluster: Rc<Cluster>, may_be_away: bool) {
     loop {
         let mut faults = StoreFaults::default();
         faults.latency = Duration::ZERO..=Duration::from_millis(pick(&[1, 10, 10, 50, 400]));

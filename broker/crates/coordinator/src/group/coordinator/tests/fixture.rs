@@ -14,6 +14,7 @@ use crate::group::consumer::{
     Heartbeat, HeartbeatEpoch, HeartbeatReply, Partitions, Topic, Topics,
 };
 use crate::group::coordinator::*;
+use crate::group::share::ShareGroupRecord;
 
 pub(super) const SESSION: Duration = Duration::from_secs(45);
 
@@ -59,6 +60,7 @@ pub(super) fn commit(topic: &str, index: i32, offset: i64) -> Commit {
         leader_epoch: None,
         metadata: String::new(),
         retention_ms: None,
+        copy: None,
     }
 }
 
@@ -141,6 +143,7 @@ impl Fixture {
         let decision = self
             .coordinator
             .handle(&GroupId::new(group), command, &context);
+        self.log.extend(decision.share_group.map(|it| it.encode()));
         self.write(&decision.records);
         let pending = decision.in_transaction.into_iter();
         self.entries
@@ -247,7 +250,10 @@ pub(super) fn load(config: &CoordinatorConfig, log: &[(Bytes, Option<Bytes>)]) -
     for (key, value) in log {
         match GroupRecord::decode(key, value.as_deref()).unwrap() {
             DecodedGroupRecord::Record(record) => coordinator.apply(&record),
-            other => panic!("a coordinator wrote {other:?}"),
+            other => match ShareGroupRecord::decode(key, value.as_deref()).unwrap() {
+                Some(record) => coordinator.apply_share_group(&record),
+                None => panic!("a coordinator wrote {other:?}"),
+            },
         }
     }
     coordinator

@@ -1,0 +1,130 @@
+//! Creates and promotes mirrors. Both commands can be repeated.
+
+use std::collections::HashSet;
+
+use corelog_balance::PlacerInputs;
+use corelog_metadata::command::{NewMirror, Outcome, TopicError, TopicSelector};
+use corelog_metadata::{
+    MIRROR_LEVEL, MetadataImage, MetadataRecord, Mirror, MirrorEpochs, TopicImage, is_internal,
+};
+use corelog_protocol::{ErrorCode, LeaderEpoch, TopicId};
+
+use super::create_topics::create_topics;
+use super::features::require_level;
+use super::restore::LEADER_EPOCH_MAX;
+use super::{ControllerConfig, Decision, find, random_producer_id_start};
+use crate::canary::{Canary, is_planted};
+
+const CLUSTER_ID_BYTES_MAX: usize = 255;
+
+pub(super) fn create(
+    rules: &ControllerConfig,
+    image: &MetadataImage,
+    loads: &PlacerInputs,
+    mirrors: &[NewMirror],
+    validate_only: bool,
+    new_id: &mut dyn FnMut() -> TopicId,
+) -> Decision {
+    let (mut results, mut topics, mut places) = (Vec::new(), Vec::new(), Vec::new());
+    for (place, new) in mirrors.iter().enumerate() {
+        let existing = check(image, new);
+        if matches!(existing, Ok(None)) {
+            topics.push(new.topic.clone());
+            places.push(place);
+        }
+        results.push(existing.map(Option::unwrap_or_default));
+    }
+    let Decision {
+        mut records,
+        outcome,
+    } = create_topics(rules, image, loads, &topics, validate_only, new_id);
+    let Outcome::CreateTopics(created) = outcome else {
+        unreachable!("the outcome of creating topics");
+    };
+    for (place, created) in places.into_iter().zip(created) {
+        results[place] = created.map(|it| it.id);
+        if let Ok(id) = results[place] {
+            let (first, promoted) = (mirrors[place].first_epoch, None);
+            let mirror = Mirror {
+                source: mirrors[place].source.clone(),
+                epochs: MirrorEpochs { first, promoted },
+            };
+            records.push(MetadataRecord::MirrorChanged { id, mirror });
+        }
+    }
+    if !records.is_empty() && !is_planted(Canary::MirrorKeepsProducerIds) {
+        let start = random_producer_id_start(image, new_id);
+        records.extend(start.map(|next| MetadataRecord::ProducerIdsAllocated { next }));
+    }
+    let outcome = Outcome::Mirrors(results);
+    Decision { records, outcome }.discard_records_if(validate_only)
+}
+
+/// Returns the mirror's id if it exists already.
+fn check(image: &MetadataImage, new: &NewMirror) -> Result<Option<TopicId>, TopicError> {
+    let (name, source) = (&new.topic.name, &new.source);
+    let reject = |code, message| Err(TopicError::named(name, code, message));
+    let invalid = |message| reject(ErrorCode::InvalidRequest, message);
+    if let Err(message) = require_level(image, MIRROR_LEVEL, "a mirror") {
+        return reject(ErrorCode::UnsupportedVersion, message);
+    }
+    if is_internal(name) {
+        return invalid(format!(
+            "topic `{name}` is the cluster's own, and cannot be a mirror"
+        ));
+    }
+    if !(1..=CLUSTER_ID_BYTES_MAX).contains(&source.cluster_id.len()) {
+        return invalid(format!(
+            "the source's cluster id must have 1 to {CLUSTER_ID_BYTES_MAX} bytes"
+        ));
+    }
+    let (lowest, epoch) = (MirrorEpochs::FIRST_MIN, new.first_epoch);
+    if epoch < lowest || epoch.get() > LEADER_EPOCH_MAX {
+        return invalid(format!(
+            "a mirror's first leader epoch must be {lowest} to {LEADER_EPOCH_MAX}, not {epoch}"
+        ));
+    }
+    let Some(topic) = image.topic(name) else {
+        return Ok(None);
+    };
+    let message = match &topic.mirror {
+        _ if topic.id == source.topic_id && *image.cluster_id == source.cluster_id => {
+            format!("topic `{name}` cannot mirror itself: name another cluster as the source")
+        }
+        Some(mirror) if mirror.source == *source => return Ok(Some(topic.id)),
+        Some(mirror) => format!(
+            "topic `{name}` exists as the mirror of topic {} in cluster {}: check the source, or \
+             delete the topic to copy it anew",
+            mirror.source.topic_id, mirror.source.cluster_id
+        ),
+        None => format!("topic `{name}` exists and is no mirror: delete it, or leave it out"),
+    };
+    reject(ErrorCode::TopicAlreadyExists, message)
+}
+
+pub(super) fn promote(image: &MetadataImage, topics: &[TopicSelector]) -> Decision {
+    let (mut records, mut named) = (Vec::new(), HashSet::new());
+    let results = topics.iter().map(|selector| {
+        let topic = find(image, selector)?;
+        records.extend(promotion(topic)?.filter(|_| named.insert(topic.id)));
+        Ok(topic.id)
+    });
+    let outcome = Outcome::Mirrors(results.collect());
+    Decision { records, outcome }
+}
+
+/// The new epoch separates copied batches from produced ones in every partition.
+fn promotion(topic: &TopicImage) -> Result<Option<MetadataRecord>, TopicError> {
+    let (id, name) = (topic.id, &topic.name);
+    let Some(mut mirror) = topic.mirror.as_deref().cloned() else {
+        let message = format!("topic `{name}` is no mirror, and is writable already");
+        return Err(TopicError::named(name, ErrorCode::InvalidRequest, message));
+    };
+    if !mirror.epochs.is_read_only() {
+        return Ok(None);
+    }
+    let epochs = topic.partitions.iter().map(|it| it.leader_epoch);
+    let highest = epochs.fold(mirror.epochs.first, Ord::max);
+    mirror.epochs.promoted = Some(LeaderEpoch::new(highest.get().saturating_add(1)));
+    Ok(Some(MetadataRecord::MirrorChanged { id, mirror }))
+}

@@ -1,0 +1,104 @@
+//! Creating, growing and promoting mirrors.
+
+use corelog_metadata::MirrorSource;
+use corelog_metadata::command::NewMirror;
+
+use super::fixture::Fixture;
+use super::*;
+
+fn mirror(name: &str, cluster_id: &str, first_epoch: i32) -> NewMirror {
+    NewMirror {
+        topic: topic(name),
+        source: MirrorSource {
+            cluster_id: cluster_id.to_owned(),
+            topic_id: TopicId::from_bytes([7; 16]),
+        },
+        first_epoch: LeaderEpoch::new(first_epoch),
+    }
+}
+
+impl Fixture {
+    fn for_mirrors() -> Self {
+        let mut fixture = Self::on(&[1], &[]);
+        fixture.apply(&[MetadataRecord::FeatureLevelRaised {
+            level: MIRROR_LEVEL,
+        }]);
+        fixture
+    }
+
+    fn change_mirror(&mut self, command: &Command) -> Result<TopicId, ErrorCode> {
+        match self.run(command) {
+            Outcome::Mirrors(mut results) => results.remove(0).map_err(|it| it.code),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn create_mirror(&mut self, mirror: NewMirror) -> Result<TopicId, ErrorCode> {
+        self.change_mirror(&Command::CreateMirrors {
+            mirrors: vec![mirror],
+            validate_only: false,
+        })
+    }
+
+    fn promote(&mut self, name: &str) -> Result<TopicId, ErrorCode> {
+        let topics = vec![TopicSelector::Name(name.to_owned()); 2];
+        self.change_mirror(&Command::PromoteMirrors {
+            topics,
+            validate_only: false,
+        })
+    }
+
+    /// Returns the leader epochs of `m`.
+    fn grow_mirror(&mut self, count: i32) -> Vec<i32> {
+        let topics = vec![MorePartitions {
+            name: "m".to_owned(),
+            count,
+            assignment: None,
+        }];
+        self.run(&Command::CreatePartitions {
+            topics,
+            validate_only: false,
+        });
+        let partitions = self.image.topic("m").unwrap().partitions.iter();
+        partitions.map(|it| it.leader_epoch.get()).collect()
+    }
+}
+
+#[test]
+fn all_partitions_begin_at_the_first_epoch_and_are_promoted_to_one_new_epoch() {
+    let mut fixture = Fixture::for_mirrors();
+    let id = fixture.create_mirror(mirror("m", "kafka", 100)).unwrap();
+    assert!(ProducerIdBlock::RANDOM_STARTS.contains(&fixture.image.next_producer_id.get()));
+    assert_eq!(fixture.grow_mirror(4), [100; 4]);
+    let epochs = vec![(Default::default(), LeaderEpoch::new(105))];
+    fixture.apply(&[MetadataRecord::LeaderEpochsRaised { id, epochs }]);
+    assert_eq!(fixture.promote("m"), Ok(id));
+    assert_eq!(fixture.grow_mirror(5), [106; 5]);
+
+    let offset = fixture.image.offset;
+    assert_eq!(fixture.create_mirror(mirror("m", "kafka", 200)), Ok(id));
+    assert_eq!(fixture.promote("m"), Ok(id));
+    assert_eq!(fixture.image.offset, offset, "repeats change nothing");
+}
+
+#[test]
+fn a_rejected_command_changes_nothing() {
+    use ErrorCode::{InvalidRequest, TopicAlreadyExists, UnsupportedVersion};
+    let below_level = Fixture::of(1).create_mirror(mirror("m", "kafka", 100));
+    assert_eq!(below_level, Err(UnsupportedVersion));
+    let mut fixture = Fixture::for_mirrors();
+    fixture.create_mirror(mirror("m", "kafka", 100)).unwrap();
+    let offset = fixture.image.offset;
+    for (new, code) in [
+        (mirror("t", "kafka", 100), TopicAlreadyExists),
+        (mirror("m", "another", 100), TopicAlreadyExists),
+        (mirror(OFFSETS_TOPIC, "kafka", 100), InvalidRequest),
+        (mirror("new", "", 100), InvalidRequest),
+        (mirror("new", "kafka", 1), InvalidRequest),
+        (mirror("new", "kafka", i32::MAX), InvalidRequest),
+    ] {
+        assert_eq!(fixture.create_mirror(new), Err(code));
+    }
+    assert_eq!(fixture.promote("t"), Err(InvalidRequest));
+    assert_eq!(fixture.image.offset, offset);
+}

@@ -1,0 +1,90 @@
+//! Creates, grows and promotes mirrors, and takes their open transactions for hanging ones.
+
+use std::rc::Rc;
+
+use corelog_protocol::native::{
+    AbortTransactionRequest, AbortTransactionResponse, MirrorsRequest, MirrorsResponse, NewMirror,
+    NewTopic, TopicSelector,
+};
+use corelog_protocol::{ErrorCode, ProducerEpoch, TopicId};
+
+use super::super::client::{Client, Target, UNLIMITED_TRIES};
+use super::super::topics;
+use super::source::TRANSACTIONAL;
+use super::{FIRST_EPOCH, Mirrors};
+use crate::cluster_simulation::model::PartitionId;
+use crate::cluster_simulation::random::{draw, pause, pick};
+
+pub(super) async fn run(mirrors: Rc<Mirrors>, mut client: Client) {
+    loop {
+        pause(50..400).await;
+        let id = pick(&mirrors.partitions());
+        let (is_done, counted) = match draw(0..6) {
+            0 => (
+                promote(&mut client, &[id.0]).await,
+                "promotions under faults",
+            ),
+            1 => {
+                let image = mirrors.cluster.model().metadata.newest().unwrap();
+                let name = &image.topic_by_id(id.0).unwrap().name;
+                let error = topics::grow(&mut client, Target::Any, name).await;
+                (error == Some(ErrorCode::None), "partitions added")
+            }
+            _ => (
+                abort(&mut client, id).await == Some(ErrorCode::PolicyViolation),
+                "aborts refused",
+            ),
+        };
+        if is_done {
+            mirrors.cluster.model().count(counted);
+        }
+    }
+}
+
+pub(super) async fn create(client: &mut Client, topics: Vec<NewTopic>) -> Vec<TopicId> {
+    let mut request = MirrorsRequest::default();
+    for topic in topics {
+        let mut it = NewMirror::default();
+        (it.topic, it.first_epoch, it.source_cluster_id) =
+            (topic, FIRST_EPOCH, "source".to_owned());
+        request.to_create.push(it);
+    }
+    change(client, UNLIMITED_TRIES, &request).await.unwrap()
+}
+
+pub(super) async fn promote(client: &mut Client, topics: &[TopicId]) -> bool {
+    let mut request = MirrorsRequest::default();
+    request.to_promote = topics.iter().copied().map(TopicSelector::Id).collect();
+    client
+        .cluster
+        .note(format_args!("{topics:?} are to be promoted"));
+    change(client, 1, &request).await.is_some()
+}
+
+async fn change(client: &mut Client, tries: u32, request: &MirrorsRequest) -> Option<Vec<TopicId>> {
+    let error_of = |it: &MirrorsResponse| {
+        let mut errors = it.results.iter().map(|it| it.error);
+        errors.find(|it| it.is_error()).unwrap_or(ErrorCode::None)
+    };
+    let response = client
+        .call(tries, (Target::Any, request, &[]), error_of)
+        .await?
+        .message;
+    client.expect("a change of mirrors", error_of(&response), &[]);
+    Some(response.results.iter().map(|it| it.id).collect())
+}
+
+pub(super) async fn abort(client: &mut Client, id: PartitionId) -> Option<ErrorCode> {
+    let request = AbortTransactionRequest {
+        topic_id: id.0,
+        partition: id.1,
+        producer_id: TRANSACTIONAL,
+        producer_epoch: ProducerEpoch::ZERO,
+        coordinator_epoch: None,
+    };
+    let error_of = |it: &AbortTransactionResponse| it.error;
+    let response = client
+        .call(1, (Target::Leader(id), &request, &[]), error_of)
+        .await?;
+    Some(response.message.error)
+}

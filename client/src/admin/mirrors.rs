@@ -1,0 +1,151 @@
+//! Creates, describes and promotes mirrors: read-only topics that copy another cluster's.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use corelog_protocol::native::{
+    DecodeError, FetchPartition, FetchRequest, FetchResponse, MirrorsRequest,
+};
+use corelog_protocol::{IsolationLevel, LeaderEpoch, Offset, TopicId};
+
+use super::calls::RetrySafety;
+use super::{Admin, AdminError, Mirror, NewMirror, TopicSelector, check_error, missing};
+use crate::error::ConsumeError;
+use crate::leaders::{LeaderOperation, PartitionQuery, PartitionResult, query_leaders};
+use crate::record::TopicPartition;
+
+/// Keeps a request below the limit on a frame's metadata, even if each topic has all settings.
+const CREATED_PER_REQUEST: usize = 200;
+
+/// The id of each topic, in request order.
+type Results = Vec<Result<TopicId, AdminError>>;
+
+impl Admin {
+    /// Describes all topics that were created as mirrors, promoted ones too.
+    ///
+    /// # Errors
+    /// The broker is too old for mirrors, the client lacks Describe on the cluster, or
+    /// `default.api.timeout.ms` expires.
+    pub async fn mirrors(&self) -> Result<Vec<Mirror>, AdminError> {
+        let request = MirrorsRequest::default();
+        let described = self.call("describing mirrors", &request, RetrySafety::AlwaysSafe);
+        Ok(described.await?.mirrors)
+    }
+
+    /// Creates mirrors. A repeat with the same name and source ids succeeds and changes nothing.
+    ///
+    /// # Errors
+    /// The client lacks Alter on the cluster, or `default.api.timeout.ms` expires. Per mirror: the
+    /// topic cannot be created, or its source is this cluster.
+    pub async fn create_mirrors(
+        &self,
+        mirrors: &[NewMirror],
+        validate_only: bool,
+    ) -> Result<Results, AdminError> {
+        let mut results = Vec::with_capacity(mirrors.len());
+        for some in mirrors.chunks(CREATED_PER_REQUEST) {
+            let mut request = MirrorsRequest::default();
+            (request.to_create, request.validate_only) = (some.to_vec(), validate_only);
+            let names = some.iter().map(|it| it.topic.name.clone()).collect();
+            results.extend(
+                self.change_mirrors("creating mirrors", &request, names)
+                    .await?,
+            );
+        }
+        Ok(results)
+    }
+
+    /// Makes mirrors writable, whether or not they have all records of their source. A repeat
+    /// succeeds and changes nothing.
+    ///
+    /// # Errors
+    /// The client lacks Alter on the cluster, or `default.api.timeout.ms` expires. Per topic: it
+    /// does not exist, or was not created as a mirror.
+    pub async fn promote_mirrors(&self, topics: &[TopicId]) -> Result<Results, AdminError> {
+        let mut request = MirrorsRequest::default();
+        request.to_promote = topics.iter().copied().map(TopicSelector::Id).collect();
+        let names = topics.iter().map(ToString::to_string).collect();
+        self.change_mirrors("promoting mirrors", &request, names)
+            .await
+    }
+
+    /// Where the copied records of mirrors end. After a promotion, produced records begin there.
+    /// The result is at least the log start offset. It needs Read on the topics.
+    pub async fn mirror_ends(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> HashMap<TopicPartition, Result<Offset, ConsumeError>> {
+        let queries = Vec::from_iter(partitions.iter().map(|it| (it.clone(), ())));
+        query_leaders(
+            &self.cluster,
+            &CopiedEnd,
+            &queries,
+            self.settings.api_timeout,
+        )
+        .await
+    }
+
+    async fn change_mirrors(
+        &self,
+        action: &'static str,
+        request: &MirrorsRequest,
+        names: Vec<String>,
+    ) -> Result<Results, AdminError> {
+        let results = self
+            .call(action, request, RetrySafety::Idempotent)
+            .await?
+            .results;
+        if let Some(name) = names.get(results.len()) {
+            return Err(missing(action, name));
+        }
+        let results = results.iter().zip(&names);
+        let results = results
+            .map(|(it, name)| check_error(it.error, &it.error_message, name).map(|()| it.id));
+        Ok(results.collect())
+    }
+}
+
+/// Fetches like a consumer that has read beyond the copy in the source. The leader answers with the
+/// offset at which the two logs diverge.
+struct CopiedEnd;
+
+impl LeaderOperation for CopiedEnd {
+    type Query = ();
+    type Found = Offset;
+    type Request = FetchRequest;
+    const ACTION: &'static str = "asking where mirrors end";
+
+    fn request(&self, asked: Vec<PartitionQuery<()>>) -> FetchRequest {
+        let partitions = asked.into_iter().map(|asked| FetchPartition {
+            topic_id: asked.topic_id,
+            partition: asked.partition,
+            leader_epoch: asked.leader_epoch,
+            last_fetched_epoch: Some(LeaderEpoch::ZERO),
+            fetch_offset: Offset::MAX,
+            max_bytes: 1,
+        });
+        FetchRequest {
+            max_wait_ms: 0,
+            min_bytes: 1,
+            max_bytes: 1,
+            isolation: IsolationLevel::ReadUncommitted,
+            partitions: partitions.collect(),
+        }
+    }
+
+    fn partition_results(
+        response: FetchResponse,
+        _payload: &Bytes,
+    ) -> Result<Vec<PartitionResult<Offset>>, DecodeError> {
+        let replies = response.partitions.into_iter();
+        let replies = replies.filter(|it| it.error.is_error() || it.diverging_epoch.is_some());
+        let results = replies.map(|reply| PartitionResult {
+            topic_id: reply.topic_id,
+            partition: reply.partition,
+            error: reply.error,
+            error_message: reply.error_message,
+            found: reply.diverging_epoch.map_or(Offset::ZERO, |(_, end)| end),
+        });
+        Ok(results.collect())
+    }
+}
