@@ -39,8 +39,9 @@ impl GroupCoordinator {
             let after = last.take();
             let request = (self.event_queue).ask(|reply| Request::CommittedPage { after, reply });
             let page = self.partition.as_leader(no_lease, pin!(request)).await;
-            for (group_id, offsets) in page.ok()? {
-                let offsets = offsets.into_iter().filter_map(|(topic_id, partition, it)| {
+            for group in page.ok()? {
+                let offsets = group.offsets.into_iter();
+                let offsets = offsets.filter_map(|(topic_id, partition, it)| {
                     Some(StoredOffset {
                         topic_id,
                         partition,
@@ -48,11 +49,15 @@ impl GroupCoordinator {
                         metadata: it.metadata,
                     })
                 });
-                let (name, offsets) = (group_id.to_string(), Vec::from_iter(offsets));
+                let offsets = Vec::from_iter(offsets);
                 if !offsets.is_empty() {
-                    groups.push(StoredGroup { name, offsets });
+                    groups.push(StoredGroup {
+                        name: group.group_id.to_string(),
+                        is_share_group: group.is_share_group,
+                        offsets,
+                    });
                 }
-                last = Some(group_id);
+                last = Some(group.group_id);
             }
             if last.is_none() {
                 return Some(groups);

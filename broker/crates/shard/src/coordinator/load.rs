@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use corelog_coordinator::group::coordinator::Coordinator;
+use corelog_coordinator::group::share::ShareGroupRecord;
 use corelog_protocol::kafka::{DecodedGroupRecord, GroupRecord, GroupRecordError};
 use corelog_runtime::now;
 
@@ -45,7 +46,10 @@ fn apply(entry: Entry<'_>, machine: &mut Coordinator) -> Result<(), GroupRecordE
             // Superseded by the metadata hash since Kafka 4.1.
             DecodedGroupRecord::PartitionMetadata { .. } => {}
             DecodedGroupRecord::UnknownType { record_type } => {
-                tracing::debug!(record_type, "a record of another kind of group is skipped");
+                match ShareGroupRecord::decode(key, value).map_err(GroupRecordError::Key)? {
+                    Some(record) => machine.apply_share_group(&record),
+                    None => tracing::debug!(record_type, "skipped a record that only Kafka uses"),
+                }
             }
         },
     }

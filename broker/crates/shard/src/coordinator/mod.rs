@@ -35,6 +35,7 @@ use std::time::Duration;
 use corelog_coordinator::group::coordinator::{
     AllCommitted, Command, CoordinatorConfig, GroupBudget, ListedGroup, Response,
 };
+use corelog_coordinator::group::share::AllShareOffsets;
 use corelog_protocol::LeaderEpoch;
 use corelog_replica::partition::Partition;
 use corelog_runtime::{Semaphore, Task};
@@ -151,6 +152,12 @@ impl GroupCoordinator {
     pub(super) async fn committed(&self, most: usize) -> Result<AllCommitted, ApiError> {
         self.event_queue
             .ask(|reply| Request::Committed { most, reply })
+            .await
+    }
+
+    pub(super) async fn share_offsets(&self, most: usize) -> Result<AllShareOffsets, ApiError> {
+        self.event_queue
+            .ask(|reply| Request::ShareOffsets { most, reply })
             .await
     }
 

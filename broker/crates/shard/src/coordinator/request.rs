@@ -5,6 +5,7 @@ use std::time::Duration;
 use corelog_coordinator::group::coordinator::{
     AllCommitted, Command, CommittedPage, CoordinatorError, ListedGroup, Response,
 };
+use corelog_coordinator::group::share::AllShareOffsets;
 use corelog_runtime::oneshot;
 use corelog_types::{ApiError, GroupId, Marker};
 
@@ -37,6 +38,11 @@ pub(super) enum Request {
         most: usize,
         reply: Reply<AllCommitted>,
     },
+    /// The offsets of all share groups, up to `most`.
+    ShareOffsets {
+        most: usize,
+        reply: Reply<AllShareOffsets>,
+    },
     CommittedPage {
         after: Option<GroupId>,
         reply: Reply<CommittedPage>,
@@ -48,7 +54,10 @@ impl Request {
         match self {
             Self::Command { command, .. } => command.producer().is_some(),
             Self::EndTransaction { .. } => true,
-            Self::List { .. } | Self::Committed { .. } | Self::CommittedPage { .. } => false,
+            Self::List { .. }
+            | Self::Committed { .. }
+            | Self::ShareOffsets { .. }
+            | Self::CommittedPage { .. } => false,
         }
     }
 }
@@ -61,6 +70,7 @@ impl Rejectable for Request {
             Self::EndTransaction { reply, .. } => drop(reply.send(Err(rejection))),
             Self::List { reply } => drop(reply.send(Err(rejection))),
             Self::Committed { reply, .. } => drop(reply.send(Err(rejection))),
+            Self::ShareOffsets { reply, .. } => drop(reply.send(Err(rejection))),
             Self::CommittedPage { reply, .. } => drop(reply.send(Err(rejection))),
         }
     }
@@ -71,6 +81,7 @@ pub(super) enum DeferredResponse {
     Command(Reply<Response>, Result<Response, CoordinatorError>),
     List(Reply<Vec<ListedGroup>>, Vec<ListedGroup>),
     Committed(Reply<AllCommitted>, AllCommitted),
+    ShareOffsets(Reply<AllShareOffsets>, AllShareOffsets),
     CommittedPage(Reply<CommittedPage>, CommittedPage),
 }
 
@@ -91,6 +102,7 @@ impl Deferred for DeferredResponse {
             Self::List(reply, groups) => drop(reply.send(Ok(groups))),
             Self::CommittedPage(reply, page) => drop(reply.send(Ok(page))),
             Self::Committed(reply, offsets) => drop(reply.send(Ok(offsets))),
+            Self::ShareOffsets(reply, offsets) => drop(reply.send(Ok(offsets))),
         }
     }
 }
@@ -103,6 +115,7 @@ impl Rejectable for DeferredResponse {
             Self::List(reply, _) => drop(reply.send(Err(rejection))),
             Self::CommittedPage(reply, _) => drop(reply.send(Err(rejection))),
             Self::Committed(reply, _) => drop(reply.send(Err(rejection))),
+            Self::ShareOffsets(reply, _) => drop(reply.send(Err(rejection))),
         }
     }
 }

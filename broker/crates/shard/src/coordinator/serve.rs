@@ -200,6 +200,11 @@ impl EventLoop<'_> {
                 self.writer
                     .defer(DeferredResponse::CommittedPage(reply, page));
             }
+            Request::ShareOffsets { most, reply } => {
+                let offsets = self.machine.all_share_offsets(topics, most);
+                self.writer
+                    .defer(DeferredResponse::ShareOffsets(reply, offsets));
+            }
             Request::Committed { most, reply } => {
                 let committed = self.machine.all_committed(topics, most);
                 self.writer
@@ -246,6 +251,10 @@ impl EventLoop<'_> {
             (result, _) => self.writer.defer(DeferredResponse::Command(reply, result)),
         }
         self.hold_released();
+        if let Some(record) = decision.share_group {
+            let (key, value) = record.encode();
+            self.writer.write(&key, value.as_deref())?;
+        }
         self.stage(&decision.records, Cause::Client)
     }
 

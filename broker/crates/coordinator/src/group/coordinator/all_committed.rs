@@ -20,7 +20,15 @@ pub struct AllCommitted {
 }
 
 /// Consecutive groups with their offsets, which may be none.
-pub type CommittedPage = Vec<(GroupId, Vec<(TopicId, PartitionIndex, OffsetAndMetadata)>)>;
+pub type CommittedPage = Vec<CommittedGroup>;
+
+#[derive(Debug)]
+pub struct CommittedGroup {
+    pub group_id: GroupId,
+    /// If so, the offsets are start offsets, and have no metadata.
+    pub is_share_group: bool,
+    pub offsets: Vec<(TopicId, PartitionIndex, OffsetAndMetadata)>,
+}
 
 impl Coordinator {
     /// The whole groups that follow `after`, until they and their offsets number `enough`. It is
@@ -34,12 +42,25 @@ impl Coordinator {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let (mut page, mut count) = (CommittedPage::new(), 0);
         for (group_id, group) in self.groups.range((from, Bound::Unbounded)) {
+            let is_share_group = group.is_share_group();
             let offsets = group.offsets.current(topics);
             let offsets = Vec::from_iter(offsets.filter_map(|(topic, partition, committed)| {
-                Some((topics.get(topic)?.id, partition, committed.clone()))
+                let metadata = match is_share_group {
+                    true => String::new(),
+                    false => committed.metadata.clone(),
+                };
+                let committed = OffsetAndMetadata {
+                    metadata,
+                    ..*committed
+                };
+                Some((topics.get(topic)?.id, partition, committed))
             }));
             count += 1 + offsets.len();
-            page.push((group_id.clone(), offsets));
+            page.push(CommittedGroup {
+                group_id: group_id.clone(),
+                is_share_group,
+                offsets,
+            });
             if count >= enough {
                 break;
             }
@@ -48,10 +69,11 @@ impl Coordinator {
     }
 
     /// Collects the offsets of existing topics, group by group, up to `most` offsets in total.
+    /// Share groups are omitted.
     pub fn all_committed(&self, topics: &Topics, most: usize) -> AllCommitted {
         let mut all = AllCommitted::default();
         let mut remaining = most;
-        for (group_id, group) in &self.groups {
+        for (group_id, group) in self.groups.iter().filter(|(_, it)| !it.is_share_group()) {
             let count = group.offsets.current(topics).count();
             if count > remaining || all.left_out > 0 {
                 all.left_out += count;

@@ -10,6 +10,7 @@ use corelog_types::GroupId;
 use super::group::{Group, Members};
 use super::{Command, CoordinatorConfig, CoordinatorError};
 use crate::group::classic::{ClassicError, charged};
+use crate::group::share::ShareCommand;
 
 /// Shared by the coordinators of a shard. Loading a log may exceed it.
 #[derive(Debug, Default)]
@@ -69,6 +70,10 @@ impl Group {
             (Command::Join(it, _), Members::Classic(group)) => group.growth_by_join(it),
             (Command::Join(it, _), Members::None) => charged(it.metadata_bytes()),
             (Command::Sync(it), Members::Classic(group)) => group.growth_by_sync(it),
+            (Command::Share(ShareCommand::Heartbeat(it)), Members::Share(group)) => {
+                group.growth(it)
+            }
+            (Command::Share(ShareCommand::Heartbeat(it)), _) => it.charged_bytes(),
             _ => 0,
         }
     }
@@ -79,6 +84,7 @@ impl Group {
             Members::None => 0,
             Members::Consumer(group) => group.charged_bytes(),
             Members::Classic(group) => group.charged_bytes(),
+            Members::Share(group) => group.charged_bytes(),
         };
         budget.used.set(budget.used.get() + bytes);
         self.charge = (bytes > 0).then(|| Charge {

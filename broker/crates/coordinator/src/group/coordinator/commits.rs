@@ -61,6 +61,7 @@ impl Group {
         now: Instant,
     ) -> Result<(), CoordinatorError> {
         match &mut self.members {
+            Members::Share(_) => unreachable!("a share group refuses commits earlier"),
             Members::None => match (&by.epoch, &by.member_id) {
                 (None, _) => Ok(()),
                 (Some(_), Some(member_id)) => Err(unknown_member(group_id, member_id)),
@@ -88,7 +89,7 @@ impl Group {
 
     fn has_members(&self) -> bool {
         match &self.members {
-            Members::None => false,
+            Members::None | Members::Share(_) => false,
             Members::Consumer(group) => !group.is_empty(),
             Members::Classic(group) => !matches!(
                 group.state(),
@@ -103,7 +104,7 @@ impl Group {
                 let epoch = by.epoch.unwrap_or(NO_EPOCH);
                 Ok(group.check_fetch(by.member_id.as_ref(), epoch)?)
             }
-            Members::None | Members::Classic(_) => Ok(()),
+            Members::None | Members::Classic(_) | Members::Share(_) => Ok(()),
         }
     }
 }

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_config::{BrokerConfig, ByteSize};
+use corelog_config::{BrokerConfig, ByteSize, ShareGroupRules};
 
 use crate::group::classic::ClassicConfig;
 use crate::group::consumer::ConsumerGroupConfig;
@@ -11,6 +11,9 @@ use crate::group::consumer::ConsumerGroupConfig;
 pub struct CoordinatorConfig {
     pub consumer: Arc<ConsumerGroupConfig>,
     pub classic: ClassicConfig,
+    pub share: Arc<ShareGroupRules>,
+    /// `group.share.max.size`: further members are rejected with GROUP_MAX_SIZE_REACHED.
+    pub share_max_size: usize,
     /// `offsets.retention.minutes`
     pub offsets_retention: Duration,
     /// `offsets.retention.check.interval.ms`
@@ -30,6 +33,8 @@ impl Default for CoordinatorConfig {
         Self {
             consumer: Arc::default(),
             classic: ClassicConfig::default(),
+            share: Arc::default(),
+            share_max_size: 200,
             offsets_retention: Duration::from_secs(7 * 24 * 60 * 60),
             offsets_retention_check_interval: Duration::from_secs(600),
             groups_max: 20_000,
@@ -59,6 +64,8 @@ impl From<&BrokerConfig> for CoordinatorConfig {
                 max_metadata: ByteSize::bytes(2 * max_record.get()),
                 max_record,
             },
+            share: Arc::new(ShareGroupRules::of_broker(config)),
+            share_max_size: config.group_share_max_size as usize,
             offsets_retention: Duration::from_secs(
                 60 * u64::from(config.offsets_retention_minutes),
             ),

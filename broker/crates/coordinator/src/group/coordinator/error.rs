@@ -3,6 +3,7 @@ use corelog_types::GroupId;
 
 use crate::group::classic::ClassicError;
 use crate::group::consumer::GroupError;
+use crate::group::share::ShareError;
 
 /// Why the group coordinator rejected a command.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
@@ -11,6 +12,8 @@ pub enum CoordinatorError {
     Consumer(#[from] GroupError),
     #[error(transparent)]
     Classic(#[from] ClassicError),
+    #[error(transparent)]
+    Share(#[from] ShareError),
     #[error("there is no group `{0}`")]
     NotFound(GroupId),
     #[error(
@@ -53,6 +56,7 @@ impl CoordinatorError {
         match self {
             Self::Consumer(error) => error.code(),
             Self::Classic(error) => error.code(),
+            Self::Share(error) => error.code(),
             Self::NotFound(_) | Self::IsClassic(_) => ErrorCode::GroupIdNotFound,
             Self::HasMembers(_) => ErrorCode::UnknownMemberId,
             Self::Subscribed { .. } => ErrorCode::GroupSubscribedToTopic,

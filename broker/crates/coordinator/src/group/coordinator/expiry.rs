@@ -1,5 +1,6 @@
 //! Offset expiration (KIP-211). Offsets of unsubscribed topics expire `offsets.retention.minutes`
-//! after their commit, or after the group became empty.
+//! after their commit, or after the group became empty. As in Kafka, share groups and their
+//! offsets never expire.
 
 use std::collections::BTreeSet;
 
@@ -10,6 +11,7 @@ use super::CoordinatorConfig;
 use super::command::RequestContext;
 use super::group::{Group, Members, subscription};
 use crate::group::classic::{GroupState, OffsetExpiry};
+use crate::group::share::ShareGroupState;
 
 impl Group {
     /// Deletes up to `most` expired offsets, then the group if nothing is left. Returns false if
@@ -30,6 +32,7 @@ impl Group {
                 subscribed: group.subscribed_topics(),
             },
             Members::Classic(group) => group.offset_expiry(subscription),
+            Members::Share(_) => return true,
         };
         let retention = i64::try_from(config.offsets_retention.as_millis()).unwrap_or(i64::MAX);
         let now = context.expiry_millis;
@@ -67,6 +70,7 @@ impl Group {
             Members::None => true,
             Members::Consumer(group) => group.is_empty(),
             Members::Classic(group) => group.state() == GroupState::Empty,
+            Members::Share(group) => group.state() == ShareGroupState::Empty,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! One group: its offsets, and its classic or consumer membership state machine.
+//! One group: its offsets, and the state machine of its members.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,6 +21,7 @@ use crate::group::classic::{
     self, CONSUMER, ClassicError, ClassicGroup, LeavingMember, Left, Reply, Token,
 };
 use crate::group::consumer::{self, ConsumerGroup, GroupError, Heartbeat, HeartbeatEpoch, Topics};
+use crate::group::share::{self, ShareGroup};
 
 /// The inputs and output buffers for handling one event in a group.
 pub(super) struct GroupContext<'a> {
@@ -68,6 +69,7 @@ pub(super) enum Members {
     None,
     Consumer(Box<ConsumerGroup>),
     Classic(Box<ClassicGroup>),
+    Share(Box<ShareGroup>),
 }
 
 impl Group {
@@ -95,13 +97,18 @@ impl Group {
                 topic,
                 partition,
                 value,
-            } => self.offsets.apply(topic, partition, value),
+            } => {
+                self.offsets.apply(topic, partition, value);
+                if let (Members::Share(_), Some(value)) = (&self.members, value) {
+                    self.offsets.set_topic_id(topic, value.topic_id);
+                }
+            }
             Loaded::Classic(record) => match (&mut self.members, &record.metadata) {
                 (Members::Classic(_), None) => self.members = Members::None,
                 (Members::Classic(group), Some(_)) => group.apply(&record),
                 // The tombstone of a classic group that has since been upgraded.
-                (Members::None | Members::Consumer(_), None) => {}
-                (Members::None | Members::Consumer(_), Some(_)) => {
+                (_, None) => {}
+                (_, Some(_)) => {
                     let mut group = ClassicGroup::new(group_id.clone(), config.classic.clone());
                     group.apply(&record);
                     self.members = Members::Classic(Box::new(group));
@@ -130,6 +137,7 @@ impl Group {
             Members::None => {}
             Members::Consumer(group) => group.loaded(now),
             Members::Classic(group) => group.start(now),
+            Members::Share(group) => group.loaded(now),
         }
     }
 
@@ -139,6 +147,7 @@ impl Group {
             Members::None => true,
             Members::Consumer(group) => group.is_gone(),
             Members::Classic(group) => group.is_forgettable(),
+            Members::Share(_) => false,
         };
         nobody && self.offsets.is_empty()
     }
@@ -146,7 +155,7 @@ impl Group {
     pub(super) fn has_update(&self, member_id: &MemberId) -> bool {
         match &self.members {
             Members::Consumer(group) => group.has_update(member_id),
-            Members::None | Members::Classic(_) => true,
+            Members::None | Members::Classic(_) | Members::Share(_) => true,
         }
     }
 
@@ -165,6 +174,7 @@ impl Group {
             Members::None => None,
             Members::Consumer(group) => group.next_deadline(),
             Members::Classic(group) => group.next_deadline(),
+            Members::Share(group) => group.next_deadline(),
         };
         let next = next?;
         if self.timer.is_some_and(|timer| timer <= next) {
@@ -183,6 +193,7 @@ impl Group {
                 self.maybe_downgrade(scope);
             }
             Members::Classic(group) => scope.take_classic(group.tick(scope.context.into())),
+            Members::Share(group) => group.tick(scope.group_id, scope.context.now),
         }
     }
 
@@ -193,6 +204,8 @@ impl Group {
     ) -> Result<Response, CoordinatorError> {
         let (group_id, context) = (scope.group_id, scope.context);
         match command {
+            Command::Share(command) => Ok(Response::Share(self.handle_share(command, scope)?)),
+            _ if self.is_share_group() => Ok(self.handle_as_share_group(command, scope)?),
             Command::Heartbeat(heartbeat) => self.heartbeat(&heartbeat, scope),
             Command::Join(..)
             | Command::Sync(_)
@@ -393,7 +406,7 @@ impl Group {
     /// The topics that members subscribe to. `None` if classic members' subscriptions are unknown.
     fn subscribed_topics(&self) -> Option<BTreeSet<String>> {
         match &self.members {
-            Members::None => Some(BTreeSet::new()),
+            Members::None | Members::Share(_) => Some(BTreeSet::new()),
             Members::Consumer(group) => Some(group.subscribed_topics()),
             Members::Classic(group) => match group.state() {
                 classic::GroupState::Empty | classic::GroupState::Dead => Some(BTreeSet::new()),
@@ -404,7 +417,7 @@ impl Group {
 
     fn describe(&self) -> Description {
         match &self.members {
-            Members::None => Description::OffsetsOnly,
+            Members::None | Members::Share(_) => Description::OffsetsOnly,
             Members::Consumer(group) => Description::Consumer(group.describe()),
             Members::Classic(group) => Description::Classic(group.describe()),
         }
@@ -421,6 +434,7 @@ impl Group {
                 GroupState::Consumer(group.group_state()),
             ),
             Members::Classic(group) => (GroupKind::Classic, GroupState::Classic(group.state())),
+            Members::Share(group) => (GroupKind::Share, GroupState::Share(group.state())),
         }
     }
 
@@ -429,6 +443,7 @@ impl Group {
             Members::None => "",
             Members::Consumer(_) => CONSUMER,
             Members::Classic(group) => group.protocol_type().unwrap_or_default(),
+            Members::Share(_) => share::PROTOCOL_TYPE,
         }
     }
 
@@ -444,6 +459,7 @@ impl Group {
                 let ended = group.delete()?;
                 records.extend(ended.iter().map(records::of_consumer));
             }
+            Members::Share(_) => unreachable!("`handle_as_share_group` deletes share groups"),
             Members::Classic(group) => {
                 let ended = group.remove()?;
                 records.extend(ended.records.iter().map(records::of_classic));

@@ -11,3 +11,4 @@ mod pending;
 mod pending_replays;
 mod replays;
 mod settings;
+mod share;

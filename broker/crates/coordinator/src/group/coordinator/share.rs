@@ -1,0 +1,283 @@
+//! The commands for a share group. Each of its share-partitions is stored as a committed offset.
+
+use corelog_config::ShareGroupConfig;
+use corelog_protocol::{ErrorCode, LeaderEpoch, Offset};
+use corelog_types::TopicPartition;
+
+use super::group::{Group, GroupContext, Members, max_tombstones_per_batch};
+use super::offsets::Offsets;
+use super::{Command, Commit, Coordinator, OffsetAndMetadata, Response};
+use crate::group::consumer::Topics;
+use crate::group::share::{
+    AllShareOffsets, LoadState, LoadedState, MemberLimits, ShareCommand, ShareError, ShareGroup,
+    ShareGroupRecord, ShareOffset, ShareResponse, StateMetadata, WriteState,
+};
+use crate::share::{StoredState, UnreadableState};
+
+impl Coordinator {
+    /// Like [`Coordinator::apply`], for the record that marks a share group.
+    pub fn apply_share_group(&mut self, record: &ShareGroupRecord) {
+        let group = self.groups.entry(record.group_id.clone());
+        let group = group.or_insert_with(Group::new);
+        if !record.is_tombstone {
+            group.members = Members::Share(Box::default());
+        } else if group.is_share_group() {
+            group.members = Members::None;
+        }
+    }
+
+    /// Collects the offsets of share groups, up to `most` in total.
+    pub fn all_share_offsets(&self, topics: &Topics, most: usize) -> AllShareOffsets {
+        let mut all = AllShareOffsets::default();
+        let mut remaining = most;
+        for (group_id, group) in self.groups.iter().filter(|(_, it)| it.is_share_group()) {
+            let count = group.offsets.current(topics).count();
+            if count > remaining || all.left_out > 0 {
+                all.left_out += count;
+            } else if count > 0 {
+                remaining -= count;
+                let offsets = describe_offsets(&group.offsets, topics);
+                all.groups.push((group_id.clone(), offsets));
+            }
+        }
+        all
+    }
+}
+
+impl Group {
+    pub(super) fn is_share_group(&self) -> bool {
+        matches!(self.members, Members::Share(_))
+    }
+
+    /// Handles a share command. A new group becomes a share group only if the command succeeds.
+    pub(super) fn handle_share(
+        &mut self,
+        command: ShareCommand,
+        scope: &mut GroupContext<'_>,
+    ) -> Result<ShareResponse, ShareError> {
+        match &mut self.members {
+            Members::Share(group) => execute(group, &mut self.offsets, command, scope),
+            Members::None if self.offsets.is_empty() => {
+                let mut group = Box::<ShareGroup>::default();
+                let response = execute(&mut group, &mut self.offsets, command, scope)?;
+                self.members = Members::Share(group);
+                Ok(response)
+            }
+            _ => Err(ShareError::NotShareGroup(scope.group_id.clone())),
+        }
+    }
+
+    /// Handles a command that other kinds of groups take too. Most are refused.
+    pub(super) fn handle_as_share_group(
+        &mut self,
+        command: Command,
+        scope: &mut GroupContext<'_>,
+    ) -> Result<Response, ShareError> {
+        let code = match (command, &self.members) {
+            (Command::Delete, Members::Share(group)) => {
+                check_empty(group, scope)?;
+                delete_offsets(&mut self.offsets, None, scope);
+                // Remaining offsets must not become those of a consumer group.
+                let is_complete = self.offsets.is_empty();
+                if is_complete {
+                    self.members = Members::None;
+                }
+                return Ok(Response::Deleted { is_complete });
+            }
+            // No error, as in Kafka: monitoring tools fetch the offsets of every listed group.
+            (Command::FetchOffsets { topics, .. }, _) => {
+                let none = Offsets::default().fetch(topics, false, scope.context.topics);
+                return Ok(Response::Offsets(none));
+            }
+            (Command::Join(..), _) => ErrorCode::InconsistentGroupProtocol,
+            (Command::Sync(_) | Command::ClassicHeartbeat(_) | Command::Leave(_), _) => {
+                ErrorCode::UnknownMemberId
+            }
+            _ => ErrorCode::GroupIdNotFound,
+        };
+        let group_id = scope.group_id.clone();
+        Err(ShareError::IsShareGroup { group_id, code })
+    }
+}
+
+fn execute(
+    group: &mut ShareGroup,
+    offsets: &mut Offsets,
+    command: ShareCommand,
+    scope: &mut GroupContext<'_>,
+) -> Result<ShareResponse, ShareError> {
+    let (now, topics) = (scope.context.now, scope.context.topics);
+    Ok(match command {
+        ShareCommand::Heartbeat(heartbeat) => {
+            let config = config_of(scope);
+            let limits = MemberLimits {
+                session_timeout: config.session_timeout,
+                heartbeat_interval: config.heartbeat_interval,
+                max_size: scope.config.share_max_size,
+                metadata_bytes_max: scope.config.consumer.member_metadata_bytes_max,
+            };
+            ShareResponse::Heartbeat(group.heartbeat(heartbeat, &limits, now, topics)?)
+        }
+        ShareCommand::Describe => ShareResponse::Described(group.describe()),
+        ShareCommand::Load(request) => load(offsets, &request, scope)?,
+        ShareCommand::Write(request) => {
+            write(offsets, &request, scope)?;
+            ShareResponse::Written
+        }
+        ShareCommand::DescribeOffsets => ShareResponse::Offsets(describe_offsets(offsets, topics)),
+        ShareCommand::AlterOffsets(starts) => {
+            check_empty(group, scope)?;
+            for (partition, _) in &starts {
+                topic_name(*partition, topics)?;
+            }
+            for (partition, start) in starts {
+                let count = initial_partitions(offsets, topic_name(partition, topics)?, topics);
+                let text = StateMetadata::encode(None, count);
+                store(offsets, partition, start, None, text, scope)?;
+            }
+            ShareResponse::OffsetsAltered
+        }
+        ShareCommand::DeleteOffsets { topic } => {
+            check_empty(group, scope)?;
+            if !offsets.has_topic(&topic) {
+                return Err(ShareError::NoOffsets(topic));
+            }
+            delete_offsets(offsets, Some(&topic), scope);
+            let is_complete = !offsets.has_topic(&topic);
+            ShareResponse::OffsetsDeleted { is_complete }
+        }
+    })
+}
+
+fn config_of(scope: &GroupContext<'_>) -> ShareGroupConfig {
+    match scope.context.topics.settings_of(scope.group_id) {
+        Some(settings) => scope.config.share.of_group(settings),
+        None => scope.config.share.defaults.clone(),
+    }
+}
+
+fn check_empty(group: &ShareGroup, scope: &GroupContext<'_>) -> Result<(), ShareError> {
+    group.check_empty(config_of(scope).heartbeat_interval, scope.context.now)
+}
+
+/// Keeps the epoch of the last write, because the new leader has yet to compare the state with its
+/// log.
+fn load(
+    offsets: &mut Offsets,
+    request: &LoadState,
+    scope: &mut GroupContext<'_>,
+) -> Result<ShareResponse, ShareError> {
+    let partition = request.partition;
+    let topic = topic_name(partition, scope.context.topics)?;
+    let count = initial_partitions(offsets, topic, scope.context.topics);
+    // With `latest`, an added partition would lose all records before the group's first fetch.
+    let is_added = partition.partition.get() >= count;
+    let (start_offset, written_in, stored) = match offsets.get(topic, partition) {
+        Some(committed) => (
+            Offset::from_sentinel(committed.offset).ok_or(UnreadableState)?,
+            committed.leader_epoch,
+            StateMetadata::parse(&committed.metadata)?,
+        ),
+        None => match is_added.then_some(Offset::ZERO).or(request.initial_offset) {
+            Some(offset) => (offset, Some(request.leader_epoch), None),
+            None => return Ok(ShareResponse::NeedsInitialOffset),
+        },
+    };
+    let metadata = StateMetadata::after_load(stored, request)?;
+    let text = StateMetadata::encode(Some(metadata), count);
+    let runs = metadata.runs.to_owned();
+    let state = StoredState { start_offset, runs };
+    // Otherwise every attempt to load unreadable runs would append a record.
+    state.done()?;
+    store(offsets, partition, start_offset, written_in, text, scope)?;
+    Ok(ShareResponse::Loaded(LoadedState { state, written_in }))
+}
+
+fn write(
+    offsets: &mut Offsets,
+    request: &WriteState,
+    scope: &mut GroupContext<'_>,
+) -> Result<(), ShareError> {
+    let (partition, start) = (request.partition, request.state.start_offset);
+    let topic = topic_name(partition, scope.context.topics)?;
+    let committed = (offsets.get(topic, partition)).ok_or(ShareError::FencedWrite)?;
+    let stored = StateMetadata::parse(&committed.metadata)?.ok_or(ShareError::FencedWrite)?;
+    let metadata = stored.after_write(request, committed.offset == start.get())?;
+    let count = initial_partitions(offsets, topic, scope.context.topics);
+    let text = StateMetadata::encode(Some(metadata), count);
+    let written_in = Some(metadata.loaded_in);
+    store(offsets, partition, start, written_in, text, scope)
+}
+
+/// The partition count that all of the group's offsets of the topic record, or else today's.
+fn initial_partitions(offsets: &Offsets, name: &str, topics: &Topics) -> i32 {
+    topics.get(name).map_or(0, |topic| {
+        let mut stored = offsets.of_topic(name, topic.id);
+        let count = stored.find_map(|it| StateMetadata::initial_partitions(&it.metadata));
+        count.unwrap_or(topic.partitions)
+    })
+}
+
+fn store(
+    offsets: &mut Offsets,
+    partition: TopicPartition,
+    start_offset: Offset,
+    leader_epoch: Option<LeaderEpoch>,
+    metadata: String,
+    scope: &mut GroupContext<'_>,
+) -> Result<(), ShareError> {
+    let commit = Commit {
+        topic: topic_name(partition, scope.context.topics)?.to_owned(),
+        topic_id: partition.topic_id,
+        partition: partition.partition,
+        offset: start_offset.get(),
+        leader_epoch,
+        metadata,
+        retention_ms: None,
+        copy: None,
+    };
+    let unix_millis = scope.context.unix_millis;
+    offsets.commit_with_topic_id(scope.group_id, commit, unix_millis, scope.records);
+    Ok(())
+}
+
+/// Fails if the sender has found the partition in a different metadata image.
+fn topic_name(partition: TopicPartition, topics: &Topics) -> Result<&str, ShareError> {
+    let name = topics.name(partition.topic_id).map(|name| &**name);
+    let index = partition.partition.get();
+    name.filter(|name| topics.get(name).is_some_and(|it| index < it.partitions))
+        .ok_or(ShareError::PartitionChanged)
+}
+
+/// Deletes as many offsets as fit in one batch, of one topic or of all.
+fn delete_offsets(offsets: &mut Offsets, only: Option<&str>, scope: &mut GroupContext<'_>) {
+    let is_selected = |topic: &str| only.is_none_or(|only| only == topic);
+    let most = max_tombstones_per_batch(scope.group_id);
+    offsets.delete_topics(scope.group_id, is_selected, most, scope.records);
+}
+
+fn describe_offsets(offsets: &Offsets, topics: &Topics) -> Vec<ShareOffset> {
+    let current = offsets.current(topics);
+    Vec::from_iter(current.filter_map(|(topic, partition, committed)| {
+        let start_offset = Offset::from_sentinel(committed.offset)?;
+        Some(ShareOffset {
+            topic: topic.to_owned(),
+            partition: TopicPartition {
+                topic_id: topics.get(topic)?.id,
+                partition,
+            },
+            start_offset,
+            leader_epoch: committed.leader_epoch,
+            done: done_offsets(start_offset, committed).ok(),
+        })
+    }))
+}
+
+fn done_offsets(
+    start_offset: Offset,
+    committed: &OffsetAndMetadata,
+) -> Result<i64, UnreadableState> {
+    let metadata = StateMetadata::parse(&committed.metadata)?;
+    let runs = metadata.map_or("", |it| it.runs).to_owned();
+    StoredState { start_offset, runs }.done()
+}

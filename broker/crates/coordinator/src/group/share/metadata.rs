@@ -1,0 +1,103 @@
+//! The metadata of the committed offset that stores a share-partition.
+//! `protocol/docs/consumer_offsets.md` shows the text.
+
+use corelog_protocol::LeaderEpoch;
+
+use super::{LoadState, ShareError, WriteState};
+use crate::share::canary::{Canary, is_planted};
+use crate::share::{RUNS_BYTES_MAX, UnreadableState};
+
+const VERSION: &str = "1";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct StateMetadata<'a> {
+    /// The leader epoch of the last load.
+    pub(crate) loaded_in: LeaderEpoch,
+    token: u64,
+    /// That of the last write with this token, or 0.
+    sequence: u64,
+    pub(crate) runs: &'a str,
+}
+
+impl<'a> StateMetadata<'a> {
+    /// Returns `None` if no leader has loaded the share-partition since its reset.
+    pub(crate) fn parse(text: &'a str) -> Result<Option<Self>, UnreadableState> {
+        let (_, fields) = split_header(text).ok_or(UnreadableState)?;
+        let parsed = fields.map(|it| Self::parse_fields(it).ok_or(UnreadableState));
+        parsed.transpose()
+    }
+
+    /// The topic's partition count when the group got its first offset of the topic.
+    pub(crate) fn initial_partitions(text: &str) -> Option<i32> {
+        split_header(text).map(|(count, _)| count)
+    }
+
+    fn parse_fields(text: &'a str) -> Option<Self> {
+        let mut fields = text.splitn(4, ',');
+        Some(Self {
+            loaded_in: LeaderEpoch::from_sentinel(fields.next()?.parse().ok()?)?,
+            token: u64::from_str_radix(fields.next()?, 16).ok()?,
+            sequence: fields.next()?.parse().ok()?,
+            runs: fields.next().filter(|runs| runs.len() <= RUNS_BYTES_MAX)?,
+        })
+    }
+
+    pub(crate) fn encode(metadata: Option<Self>, initial_partitions: i32) -> String {
+        match metadata {
+            Some(it) => format!(
+                "{VERSION},{initial_partitions},{},{:016x},{},{}",
+                it.loaded_in, it.token, it.sequence, it.runs
+            ),
+            None => format!("{VERSION},{initial_partitions}"),
+        }
+    }
+
+    pub(crate) fn after_load(stored: Option<Self>, load: &LoadState) -> Result<Self, ShareError> {
+        match stored {
+            Some(stored) if load.leader_epoch < stored.loaded_in => {
+                Err(ShareError::FencedLeader(stored.loaded_in))
+            }
+            // A repeated load must not lower the sequence.
+            Some(stored) if load.token == stored.token => Ok(Self {
+                loaded_in: load.leader_epoch,
+                ..stored
+            }),
+            _ => Ok(Self {
+                loaded_in: load.leader_epoch,
+                token: load.token,
+                sequence: 0,
+                runs: stored.map_or("", |stored| stored.runs),
+            }),
+        }
+    }
+
+    /// `is_same_start` says whether the write has the stored start offset.
+    pub(crate) fn after_write(
+        self,
+        write: &'a WriteState,
+        is_same_start: bool,
+    ) -> Result<Self, ShareError> {
+        if write.state.runs.len() > RUNS_BYTES_MAX {
+            return Err(ShareError::InvalidRequest("the state is too long"));
+        }
+        let next = Self {
+            sequence: write.sequence,
+            runs: &write.state.runs,
+            ..self
+        };
+        let has_token = write.token == self.token || is_planted(Canary::TokenNotChecked);
+        let is_newer = write.sequence > self.sequence || is_planted(Canary::SequenceNotChecked);
+        let is_repeated = is_same_start && next == self;
+        match has_token && (is_newer || is_repeated) {
+            true => Ok(next),
+            false => Err(ShareError::FencedWrite),
+        }
+    }
+}
+
+/// Returns the initial partition count, and the fields after it.
+fn split_header(text: &str) -> Option<(i32, Option<&str>)> {
+    let mut fields = text.splitn(3, ',');
+    fields.next().filter(|version| *version == VERSION)?;
+    Some((fields.next()?.parse().ok()?, fields.next()))
+}
