@@ -28,7 +28,8 @@ const ORDERS: TopicId = TopicId::from_bytes([1; 16]);
 const FIRST: PartitionIndex = PartitionIndex::ZERO;
 
 /// The store of cluster `old`. Its topic `orders` has offsets 1 to 3, of which the snapshot knows 1
-/// and 2; `prices` is not tiered; group `billing` has read `orders` up to 9.
+/// and 2; `prices` is not tiered; group `billing` has read `orders` up to 9, and share group
+/// `workers` up to 2.
 struct OldStore {
     root: TempDir,
     /// By offset.
@@ -95,14 +96,26 @@ impl OldStore {
             offset: Offset::new(9),
             metadata: String::new(),
         };
+        let start = StoredOffset {
+            offset: Offset::new(2),
+            ..read.clone()
+        };
         let groups = GroupsFile {
             cluster_id: "old".to_owned(),
             partition: FIRST,
             written_at_ms: 0,
-            groups: vec![StoredGroup {
-                name: "billing".to_owned(),
-                offsets: vec![read],
-            }],
+            groups: vec![
+                StoredGroup {
+                    name: "billing".to_owned(),
+                    is_share_group: false,
+                    offsets: vec![read],
+                },
+                StoredGroup {
+                    name: "workers".to_owned(),
+                    is_share_group: true,
+                    offsets: vec![start],
+                },
+            ],
         };
         put(groups.key(), &groups.encode());
         Self { root, objects }
@@ -217,6 +230,8 @@ async fn a_restore_creates_topics_and_offsets_and_can_be_repeated() {
             .get()
     };
     assert_eq!(committed().await, 4);
+    let workers = admin.describe_share_group("workers").await.unwrap();
+    assert_eq!(workers.offsets[&partition].start_offset, Offset::new(2));
     let verified = json_of(broker.output(&["remote", "verify", "--format=json"]), 0);
     assert_eq!(
         (

@@ -41,12 +41,13 @@ use corelog_types::TopicPartition;
 use futures_util::future::LocalBoxFuture;
 
 use self::kafka_metadata::{KafkaMetadata, METADATA};
-use self::leftovers::{is_kafka_internal, warn_unrecognised};
+use self::leftovers::{is_kafka_internal, warn_share_groups, warn_unrecognised};
 use self::security::SecurityImport;
 
 const PARTITION_METADATA_BYTES_MAX: usize = 4096;
+const SHARE_GROUP_STATE: &str = "__share_group_state";
 /// Kafka's internal topics that are not imported.
-const KAFKA_ONLY_TOPICS: [&str; 3] = [METADATA, TRANSACTIONS_TOPIC, "__share_group_state"];
+const KAFKA_ONLY_TOPICS: [&str; 3] = [METADATA, TRANSACTIONS_TOPIC, SHARE_GROUP_STATE];
 /// The default for imported topics. Kafka falls back on the broker's retention settings, which are
 /// not in its data directory.
 const INFINITE_RETENTION: [(&str, &str); 2] = [("retention.ms", "-1"), ("retention.bytes", "-1")];
@@ -83,6 +84,8 @@ impl Import {
             let (mut dirs, mut others) = (Vec::new(), Vec::new());
             let (entries, metadata) = (storage.list(import).await?, format!("{METADATA}-0"));
             let has_metadata = entries.iter().any(|it| it.name == metadata);
+            let has_share_groups =
+                (entries.iter()).any(|it| it.name.starts_with(SHARE_GROUP_STATE));
             for entry in entries {
                 if let Some((topic, partition)) = partition_of(&entry.name).filter(|_| entry.is_dir)
                 {
@@ -115,6 +118,9 @@ impl Import {
                 }
             }
             warn_unrecognised(storage, others).await;
+            if has_share_groups && !dirs.is_empty() {
+                warn_share_groups();
+            }
             found.read_ids(storage, &dirs).await;
             if has_metadata {
                 found.kafka = KafkaMetadata::read(storage, &import.join(metadata)).await;

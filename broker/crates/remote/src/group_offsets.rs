@@ -25,6 +25,9 @@ pub struct GroupsFile {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct StoredGroup {
     pub name: String,
+    /// If so, the offsets are start offsets. After a restore, all later records are delivered.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_share_group: bool,
     /// Without those that are pending in a transaction.
     pub offsets: Vec<StoredOffset>,
 }
@@ -50,21 +53,23 @@ impl GroupsFile {
 
     /// Adds the offsets that `earlier` has of deleted `topics`, for a restore that undoes the deletion.
     pub fn carry_over(&mut self, earlier: Self, topics: &BTreeSet<TopicId>) {
-        let groups = self.groups.drain(..).map(|it| (it.name, it.offsets));
+        let groups = self.groups.drain(..).map(|it| (it.name.clone(), it));
         let mut groups = groups.insert_all::<BTreeMap<_, _>>();
-        for StoredGroup { name, mut offsets } in earlier.groups {
-            let present = groups.get(&name).into_iter().flatten();
-            let present = present.map(|it| it.topic_id).insert_all::<BTreeSet<_>>();
-            offsets.retain(|it| topics.contains(&it.topic_id) && !present.contains(&it.topic_id));
-            if !offsets.is_empty() {
-                groups.entry(name).or_default().extend(offsets);
+        for mut old in earlier.groups {
+            old.offsets.retain(|it| topics.contains(&it.topic_id));
+            match groups.get_mut(&old.name) {
+                Some(group) if group.is_share_group == old.is_share_group => {
+                    let present = group.offsets.iter().map(|it| it.topic_id);
+                    let present = present.insert_all::<BTreeSet<_>>();
+                    old.offsets.retain(|it| !present.contains(&it.topic_id));
+                    group.offsets.extend(old.offsets);
+                }
+                None if !old.offsets.is_empty() => drop(groups.insert(old.name.clone(), old)),
+                // No offset is left, or a group of the other kind has taken the name.
+                _ => {}
             }
         }
-        self.groups.extend(
-            groups
-                .into_iter()
-                .map(|(name, offsets)| StoredGroup { name, offsets }),
-        );
+        self.groups.extend(groups.into_values());
     }
 
     pub fn encode(&self) -> Bytes {

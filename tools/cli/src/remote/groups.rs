@@ -14,6 +14,7 @@ use serde::Serialize;
 
 use super::report::Outcome;
 use super::topic::Restored;
+use crate::groups::is_unknown;
 
 const GROUPS_AT_ONCE: usize = 16;
 
@@ -38,14 +39,17 @@ pub(super) async fn check_stopped(
     if commits.is_empty() {
         return Ok(());
     }
-    for it in admin.list_groups().await? {
-        if commits.contains_key(&*it.group)
-            && !matches!(it.state, GroupState::Empty | GroupState::Dead)
-        {
+    let listed = admin.list_groups().await?.into_iter();
+    let mut states = Vec::from_iter(listed.map(|it| (it.group, it.state)));
+    if commits.values().flatten().any(|it| it.is_share_group) {
+        let listed = admin.list_share_groups().await?.into_iter();
+        states.extend(listed.map(|it| (it.group, it.state)));
+    }
+    for (group, state) in states {
+        if commits.contains_key(&*group) && !matches!(state, GroupState::Empty | GroupState::Dead) {
             bail!(
-                "group `{}` has members, which would start without their offsets: stop them, or \
-                 leave the groups out with --no-groups",
-                it.group
+                "group `{group}` has members, which would start without their offsets: stop them, or \
+                 leave the groups out with --no-groups"
             );
         }
     }
@@ -138,6 +142,22 @@ fn outdated(group: &str, commit: &GroupCommit<'_>, present: Offset) -> anyhow::E
     )
 }
 
+async fn present_offsets(
+    admin: &Admin,
+    group: &str,
+    is_share_group: bool,
+) -> Result<BTreeMap<TopicPartition, Offset>, AdminError> {
+    if !is_share_group {
+        let offsets = admin.group_offsets(group).await?.into_iter();
+        return Ok(offsets.map(|(id, it)| (id, it.offset)).insert_all());
+    }
+    let offsets = match admin.describe_share_group(group).await {
+        Err(error) if is_unknown(&error) => return Ok(BTreeMap::new()),
+        described => described?.offsets.into_iter(),
+    };
+    Ok(offsets.map(|(id, it)| (id, it.start_offset)).insert_all())
+}
+
 /// Also returns the commits for which the group has another offset, with that.
 async fn commit_group<'a>(
     admin: &Admin,
@@ -150,14 +170,21 @@ async fn commit_group<'a>(
         TopicPartition::new(it.topic, it.partition)
     });
     let mut differing = Vec::new();
+    let is_share_group = commits.iter().any(|it| it.is_share_group);
     if asks {
-        let present = admin.group_offsets(group).await?;
+        let present = present_offsets(admin, group, is_share_group).await?;
         for it in commits.extract_if(.., |it| present.contains_key(&partition(it))) {
-            let offset = present[&partition(&it)].offset;
+            let offset = present[&partition(&it)];
             differing.extend((offset != it.offset).then_some((it, offset)));
         }
     }
-    if !is_dry_run && !commits.is_empty() {
+    let alters = !is_dry_run && !commits.is_empty();
+    if alters && is_share_group {
+        let starts = commits.iter().map(|it| (partition(it), it.offset));
+        admin
+            .alter_share_group_offsets(group, &starts.insert_all())
+            .await?;
+    } else if alters {
         let offsets: BTreeMap<_, _> = commits
             .iter()
             .map(|it| {

@@ -33,6 +33,14 @@ pub(super) fn is_kafka_internal(name: &str) -> bool {
         || topic.is_some_and(|topic| KAFKA_ONLY_TOPICS.contains(&topic))
 }
 
+pub(super) fn warn_share_groups() {
+    tracing::warn!(
+        "Kafka's share groups are not imported, so they would start at `share.auto.offset.reset`, \
+         by default after the last record. Before their members start, set their start offsets \
+         with `kafka-share-groups.sh --reset-offsets`"
+    );
+}
+
 /// Warns about entries that are not imported, with a hint where the mistake is obvious.
 pub(super) async fn warn_unrecognised(storage: &Storage, others: Vec<DirEntry>) {
     if others.is_empty() {

@@ -1,4 +1,4 @@
-//! The consumer group offsets that a restore commits.
+//! The groups' offsets that a restore commits.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -58,6 +58,8 @@ pub struct GroupCommit<'a> {
     /// Whether the group had read records that do not come back.
     pub is_lowered: bool,
     pub metadata: &'a str,
+    /// The same for all commits of a group.
+    pub is_share_group: bool,
 }
 
 /// The commits by group, each within the restored offsets. One beyond the end would skip new
@@ -92,6 +94,7 @@ pub fn group_commits<'a>(
                 old_offset: stored.offset,
                 is_lowered: stored.offset > end,
                 metadata: &stored.metadata,
+                is_share_group: group.is_share_group,
             })
         });
         commits.insert(&*group.name, Vec::from_iter(offsets));

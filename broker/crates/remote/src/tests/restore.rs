@@ -103,6 +103,7 @@ fn groups_file(partition: i32, written_at_ms: i64, stored: &[(u8, i32, i64)]) ->
         written_at_ms,
         groups: vec![StoredGroup {
             name: "billing".to_owned(),
+            is_share_group: false,
             offsets: offsets.collect(),
         }],
     }
@@ -131,6 +132,21 @@ fn the_files_are_as_in_their_fixtures_and_no_flipped_bit_passes() {
     let file = groups_file(3, 1000, &[(1, 0, 12)]);
     assert_eq!(file.encode(), &fixture[..]);
     assert_eq!(GroupsFile::parse(fixture, "c/groups/3.json"), Ok(file));
+}
+
+#[test]
+fn a_share_group_keeps_its_kind_in_the_file_and_when_its_topic_is_deleted() {
+    let fixture = include_bytes!("../../../../fixtures/remote_share_groups_v1.json");
+    let mut file = groups_file(3, 1000, &[(1, 0, 12)]);
+    file.groups[0].is_share_group = true;
+    file.groups[0].offsets[0].metadata.clear();
+    assert_eq!(file.encode(), &fixture[..]);
+
+    let mut later = groups_file(3, 1000, &[]);
+    later.groups.clear();
+    let earlier = GroupsFile::parse(fixture, "c/groups/3.json").unwrap();
+    later.carry_over(earlier, &[id(1)].into());
+    assert_eq!(later, file);
 }
 
 #[test]
