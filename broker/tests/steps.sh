@@ -9,4 +9,5 @@ CORELOG_TEST_STEPS="${1:-1000000}" exec cargo test --profile seeds --locked --li
     groups_survive_what_their_members_do \
     no_partition_has_two_owners_and_every_group_left_alone_settles \
     a_rebuilt_coordinator_knows_all_that_was_decided \
+    a_share_partition_equals_its_model_whenever_it_is_reloaded \
     every_batch_stands_in_the_log_once
