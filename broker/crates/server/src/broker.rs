@@ -74,6 +74,7 @@ use corelog_runtime::{
 use corelog_shard::{ShardMessage, metadata_mesh_index};
 use corelog_telemetry::metrics::{
     ClusterSnapshot, FollowerLags, MemoryStats, PortStats, ShardSnapshot, ShardStats,
+    ShareGroupLags,
 };
 use corelog_telemetry::{Trouble, TroubleKind};
 use corelog_tiering::RemoteStore;
@@ -392,6 +393,15 @@ impl StatsSource for MeshStatsSource {
         self.ask(shard.get().into(), |reply| ShardMessage::FollowerLags {
             reply,
         })
+    }
+
+    fn share_lags(
+        &self,
+        shard: ShardId,
+        max: usize,
+    ) -> Option<remote::ReplyReceiver<ShareGroupLags>> {
+        let request = |reply| ShardMessage::ShareLags { max, reply };
+        self.ask(shard.get().into(), request)
     }
 
     fn ports(&self) -> Option<PortStats> {

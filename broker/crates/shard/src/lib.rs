@@ -69,6 +69,7 @@ mod router_tests;
 mod scrub;
 mod sent;
 mod serve;
+pub mod share;
 mod snapshot;
 mod split_request;
 mod started_task;

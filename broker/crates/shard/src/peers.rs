@@ -26,7 +26,7 @@ use super::produce_forwarding::ForwardProduces;
 use super::replica_repair::repair_replicas;
 use super::state::ShardState;
 use super::tiering::ReadHistory;
-use super::{Router, Shard, transactions};
+use super::{Router, Shard, share, transactions};
 
 /// A shard's connections to other brokers.
 #[derive(Default)]
@@ -145,6 +145,7 @@ async fn handle_call(router: Router, request: Request) -> Reply {
             let handler = async |call: ProbeDelay| call.respond(router.shard.storage.log());
             request.answer(handler).await
         }
+        kind if share::CALL_KINDS.contains(&kind) => share::handle_call(router, request).await,
         _ => transactions::handle_call(router, request).await,
     }
 }

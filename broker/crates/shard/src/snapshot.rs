@@ -11,6 +11,7 @@ impl ShardState {
     pub(super) fn snapshot(&self) -> ShardSnapshot {
         let log = self.storage.log().stats();
         let mut snapshot = self.metrics.snapshot(self.id());
+        self.share_groups.add_metrics(&mut snapshot);
         snapshot.counters.extend([
             (
                 "journal_groups",

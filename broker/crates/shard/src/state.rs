@@ -28,6 +28,7 @@ use super::peers::PeerBrokers;
 use super::produce_forwarding::ProduceForwarding;
 use super::replicas::Replicas;
 use super::scrub::ScrubStats;
+use super::share::ShareGroups;
 use super::storage::ShardStorage;
 use super::tiering::Tiering;
 use super::transactions::TransactionCoordinators;
@@ -45,6 +46,7 @@ pub(crate) struct ShardState {
     pub(super) produce_forwarding: ProduceForwarding,
     pub(super) housekeeping: Housekeeping,
     pub(super) scrub_stats: ScrubStats,
+    pub(super) share_groups: Box<ShareGroups>,
     pub(super) tiering: OnceCell<Tiering>,
     /// A listener has failed to accept a connection since the last health probe.
     pub(super) has_accept_failed: Cell<bool>,
@@ -74,6 +76,7 @@ pub struct ShardParts {
 
 impl ShardState {
     pub(super) fn new(parts: ShardParts) -> Rc<Self> {
+        let fetch_sessions = FetchSessions::new(parts.log.fetch_memory().limit());
         Rc::new(Self {
             ownership: ShardOwnership {
                 broker: parts.broker_id,
@@ -88,7 +91,8 @@ impl ShardState {
                 parts.mesh_messages,
             ),
             replicas: Replicas::new(parts.mailbox_capacity),
-            fetch_sessions: FetchSessions::new(parts.log.fetch_memory().limit()),
+            share_groups: Box::new(ShareGroups::new(fetch_sessions.memory.clone())),
+            fetch_sessions,
             coordinators: ShardCoordinators::new(
                 GroupCoordinators::new(parts.coordinators, parts.offsets_topic),
                 TransactionCoordinators::new(parts.transactions),

@@ -4,7 +4,7 @@
 //! is forwarded over the mesh, so requests are `Send` and own or share their bytes.
 
 use bytes::Bytes;
-use corelog_log::{FetchPermit, MemoryWait, ReadBatches};
+use corelog_log::{FetchPermit, LogSlice, MemoryWait, ReadBatches};
 use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::{
     Acks, Durability, ErrorCode, IsolationLevel, LeaderEpoch, Offset, ProducerEpoch, ProducerId,
@@ -248,6 +248,40 @@ impl FetchedData {
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// Keeps the first `bytes`, which are whole batches that end at `next_offset`.
+    #[doc(hidden)]
+    pub fn truncate(&mut self, bytes: usize, next_offset: Offset) {
+        let mut left = bytes;
+        let mut keep = |length: usize| {
+            let kept = length.min(left);
+            left -= kept;
+            kept
+        };
+        match self {
+            Self::Empty => {}
+            Self::Local(read) => {
+                (read.bytes, read.next_offset) = (bytes, next_offset);
+                read.slices.retain_mut(|slice| {
+                    let kept = keep(slice.len());
+                    if (1..slice.len()).contains(&kept) {
+                        match slice {
+                            LogSlice::Memory(slice) => *slice = slice.slice(0..kept),
+                            LogSlice::Disk(buffer) => *buffer = buffer.slice(0..kept),
+                        }
+                    }
+                    kept > 0
+                });
+            }
+            Self::Forwarded(copied) => match &mut copied.bytes {
+                SharedRecords::Copy(copy) => copy.truncate(bytes),
+                SharedRecords::Slices { slices, .. } => {
+                    let kept = slices.iter().map(|it| it.slice(..keep(it.len())));
+                    *slices = kept.filter(|it| !it.is_empty()).collect();
+                }
+            },
+        }
     }
 
     /// The bytes in order, as contiguous slices.

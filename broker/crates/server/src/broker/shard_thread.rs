@@ -10,6 +10,7 @@ use corelog_authentication::Verifier;
 use corelog_config::{BrokerConfig, MemoryAccount};
 use corelog_controller::MetadataError;
 use corelog_coordinator::group::coordinator::CoordinatorConfig;
+use corelog_listener::kafka::ShareSessions;
 use corelog_listener::kafka::{KafkaListener, Nodes};
 use corelog_listener::native::NativeListener;
 use corelog_listener::{
@@ -30,6 +31,7 @@ use corelog_runtime::{
     BufferPool, ListeningSocket, MeshPort, Progress, RateLimiter, Storage, now, remote, spawn,
     spawn_boxed,
 };
+use corelog_shard::share::ShareSessionCounts;
 use corelog_shard::{
     ConnectionLimit, OffsetsTopicOptions, Shard, ShardMessage, ShardParts, StopPhase, StopRequest,
 };
@@ -63,6 +65,7 @@ pub struct ShardSetup {
     pub(super) images: Subscriber<MetadataImage>,
     pub(super) kafka_nodes: Arc<Nodes>,
     pub(super) quota_buckets: Arc<QuotaBuckets>,
+    pub(super) share_sessions: Arc<ShareSessions>,
     pub(super) remote_store: Arc<RemoteStore>,
     pub(super) audit_file: Option<Arc<AuditFile>>,
     pub(super) exposure: Option<Exposure>,
@@ -109,6 +112,7 @@ pub(super) struct RecoveryOutput {
     disk_scheduler: Arc<DiskScheduler>,
     compaction_limiter: Arc<RateLimiter>,
     throttles: Arc<Throttles>,
+    share_counts: Arc<ShareSessionCounts>,
 }
 
 /// Why a shard did not start.
@@ -164,6 +168,7 @@ async fn run_unboxed(
         images,
         kafka_nodes,
         quota_buckets,
+        share_sessions,
         remote_store,
         audit_file,
         exposure,
@@ -184,6 +189,7 @@ async fn run_unboxed(
     options.names = listener_names;
     files.bound(&mut options);
     options.quota_buckets = quota_buckets;
+    options.share_sessions = share_sessions;
     options.audit_file = audit_file;
     options.verifier = Arc::clone(&verifier);
     let mut saving_limits = None;
@@ -256,6 +262,7 @@ async fn run_unboxed(
         }
         let shard = Shard::new(parts);
         shard.use_remote_store(remote_store);
+        shard.configure_share_groups(Arc::clone(&config), Arc::clone(&found.share_counts));
         let image = Arc::clone(&found.image);
         shard
             .open_partitions(image, &found.recovered, &progress)
@@ -442,6 +449,7 @@ async fn start_first_shard(
         })),
         compaction_limiter: Arc::default(),
         throttles: Arc::default(),
+        share_counts: Arc::default(),
     });
     for other in first.others {
         // A shard that has failed meanwhile has reported its own error.

@@ -162,9 +162,9 @@ async fn metrics(
 }
 
 async fn metrics_text(snapshots: &StatsCollector) -> String {
-    let ((page, cluster), lags) = join(
+    let ((page, cluster), (lags, share_lags)) = join(
         join(snapshots.page(), snapshots.cluster()),
-        snapshots.lags(),
+        join(snapshots.lags(), snapshots.share_lags()),
     )
     .await;
     let revision = revision_of(snapshots.version);
@@ -174,6 +174,7 @@ async fn metrics_text(snapshots: &StatsCollector) -> String {
         snapshots.ports(),
         snapshots.memory(),
         lags,
+        share_lags,
         revision,
     )
 }

@@ -7,7 +7,8 @@ use corelog_protocol::ShardId;
 use corelog_runtime::Progress;
 use corelog_runtime::remote::ReplyReceiver;
 use corelog_telemetry::metrics::{
-    ClusterSnapshot, FollowerLags, MemoryStats, Page, PortStats, ShardSnapshot, ShardStats, Times,
+    ClusterSnapshot, FollowerLags, MemoryStats, Page, PortStats, ShardSnapshot, ShardStats,
+    ShareGroupLags, Times,
 };
 use corelog_telemetry::{Trouble, TroubleKind};
 use futures_util::future::{join, join_all};
@@ -25,6 +26,11 @@ pub(crate) trait StatsSource: Send + Sync + 'static {
     fn figures(&self, shard: ShardId, offsets_max: usize) -> Option<ReplyReceiver<ShardStats>>;
 
     fn lags(&self, shard: ShardId) -> Option<ReplyReceiver<FollowerLags>>;
+
+    /// The lag in at most `_max` partitions of the share groups that a shard coordinates.
+    fn share_lags(&self, _shard: ShardId, _max: usize) -> Option<ReplyReceiver<ShareGroupLags>> {
+        None
+    }
 
     /// Queries the metadata thread.
     fn cluster(&self) -> Option<ReplyReceiver<ClusterSnapshot>>;
@@ -151,6 +157,17 @@ impl StatsCollector {
         let responses = self.query_all(|shard| self.ask.lags(shard)).await;
         for (follower, lag) in responses.into_iter().flatten().flat_map(|lags| lags.0) {
             all.add(follower, lag);
+        }
+        all
+    }
+
+    /// The lag of share groups, from the shards that respond in time.
+    pub(super) async fn share_lags(&self) -> ShareGroupLags {
+        let mut all = ShareGroupLags::default();
+        let responses = self.query_all(|shard| self.ask.share_lags(shard, self.series_max));
+        for lags in responses.await.into_iter().flatten() {
+            all.groups.extend(lags.groups);
+            all.left_out += lags.left_out;
         }
         all
     }

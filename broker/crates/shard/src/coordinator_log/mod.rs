@@ -40,7 +40,7 @@ pub(super) use batch::Batch;
 pub(super) use event_queue::{EventQueue, EventReceiver, ServeExit};
 pub(crate) use location::CoordinatorLocation;
 pub(super) use location::{KeyPartitioning, compacted_topic};
-pub(super) use read::{Entry, LoadError, replay};
+pub(super) use read::{Entry, LoadError, contiguous, replay};
 
 /// A pending request that can be failed.
 pub(super) trait Rejectable {

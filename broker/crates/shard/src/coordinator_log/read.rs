@@ -160,7 +160,7 @@ fn read_batch<E: Display>(
     Ok(entries)
 }
 
-fn contiguous(data: &FetchedData) -> Vec<u8> {
+pub(crate) fn contiguous(data: &FetchedData) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(data.len());
     for slice in data.slices() {
         bytes.extend_from_slice(slice);

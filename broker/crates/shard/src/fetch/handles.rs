@@ -301,7 +301,7 @@ impl Handles {
 
 /// A few records pin a whole buffer. Once half of the fetch memory is in use, they are copied
 /// instead.
-fn unpin_if_scarce(shard: &ShardState, data: &mut FetchedData) {
+pub(crate) fn unpin_if_scarce(shard: &ShardState, data: &mut FetchedData) {
     let log = shard.storage.log();
     let memory = log.fetch_memory();
     if let FetchedData::Local(read) = data
@@ -316,7 +316,11 @@ fn unpin_if_scarce(shard: &ShardState, data: &mut FetchedData) {
 
 /// Some consumers exit on CORRUPT_MESSAGE, so they get a retriable error while other replicas may
 /// still repair the batch.
-fn redirect_if_corrupt(shard: &ShardState, id: TopicPartition, rejection: &mut ApiError) {
+pub(crate) fn redirect_if_corrupt(
+    shard: &ShardState,
+    id: TopicPartition,
+    rejection: &mut ApiError,
+) {
     if rejection.code == ErrorCode::CorruptMessage && shard.expects_repair(id) {
         let code = match shard.replicas.led(id) {
             Some(_) => ErrorCode::KafkaStorageError,

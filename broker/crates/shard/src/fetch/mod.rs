@@ -40,7 +40,7 @@ use corelog_protocol::ShardId;
 use corelog_replica::partition::quorum_gives_lease;
 use corelog_runtime::{Semaphore, now, sleep};
 
-pub(crate) use handles::{ForwardedRead, serve_forwarded};
+pub(crate) use handles::{ForwardedRead, redirect_if_corrupt, serve_forwarded, unpin_if_scarce};
 pub(crate) use reread::ForwardedReread;
 pub use reread::RereadError;
 pub use session::{FetchParams, FetchSession, Reservation};
@@ -62,8 +62,8 @@ type SessionId = (ShardId, u64);
 pub(crate) struct FetchSessions {
     spares: FetchSpares,
     last_number: Cell<u64>,
-    /// One permit a byte, for the sessions of this shard's connections.
-    memory: Semaphore,
+    /// One permit a byte, for the sessions of this shard's connections, and for share groups.
+    pub(crate) memory: Semaphore,
     /// The part of it that may stay in use between fetches, so that silent connections leave some
     /// for fetches that wait.
     kept_memory: Semaphore,

@@ -180,7 +180,7 @@ impl Router {
 
     /// Calls the leader of `partitions`. Stops waiting once the metadata shows that it leads none
     /// of them.
-    pub(super) async fn call_leader<C: Call>(
+    pub(crate) async fn call_leader<C: Call>(
         &self,
         to: RouteHint,
         partitions: &[TopicPartition],
@@ -200,7 +200,7 @@ impl Router {
         }
     }
 
-    fn call_timeout(&self) -> Duration {
+    pub(crate) fn call_timeout(&self) -> Duration {
         CALL_TIMEOUT + self.shard.peers.replication().disk_allowance()
     }
 
@@ -215,7 +215,7 @@ impl Router {
     }
 }
 
-fn unreachable_broker(to: RouteHint, error: &LinkError) -> ApiError {
+pub(crate) fn unreachable_broker(to: RouteHint, error: &LinkError) -> ApiError {
     unavailable(&format!("broker {} cannot be reached: {error}", to.broker))
 }
 
@@ -261,7 +261,7 @@ pub(crate) async fn handle_call(router: Router, request: Request) -> Reply {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
     use serde::de::DeserializeOwned;
@@ -270,7 +270,7 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn assert_kept<T: Serialize + DeserializeOwned>(sent: Value) {
+    pub(crate) fn assert_kept<T: Serialize + DeserializeOwned>(sent: Value) {
         let read: T = corelog_peer::decode(&rmp_serde::to_vec(&sent).unwrap()).unwrap();
         let written: Value =
             corelog_peer::decode(&rmp_serde::to_vec_named(&read).unwrap()).unwrap();

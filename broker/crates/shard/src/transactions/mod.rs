@@ -45,7 +45,9 @@ use corelog_types::{ApiError, TopicPartition, TransactionalId};
 use futures_util::future::{LocalBoxFuture, join_all};
 
 pub(super) use add_to_transaction::serve_verifications;
-pub(super) use calls::{RemoteError, handle_call};
+#[cfg(test)]
+pub(super) use calls::tests::assert_kept;
+pub(super) use calls::{RemoteError, handle_call, unreachable_broker};
 pub(super) use list::TransactionListing;
 pub(super) use marker_fencing::MarkerFencingToken;
 

@@ -24,4 +24,6 @@ pub use ports::PortStats;
 pub use prometheus::{Page, Times, encode_with_cluster};
 pub use requests::{RequestKind, RequestTimes};
 pub use shard_metrics::{LabeledSnapshot, ShardMetrics, ShardSnapshot};
-pub use stats::{CommittedOffset, ForwardedFetchStats, PartitionStats, Sent, ShardStats};
+pub use stats::{
+    CommittedOffset, ForwardedFetchStats, PartitionStats, Sent, ShardStats, ShareGroupLags,
+};

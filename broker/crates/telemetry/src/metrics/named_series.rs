@@ -9,7 +9,7 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 
-use super::{PartitionStats, ShardStats};
+use super::{PartitionStats, ShardStats, ShareGroupLags};
 use crate::printable::printable_label;
 
 /// A metric's name (without `corelog_`), help text and accessor.
@@ -70,6 +70,7 @@ pub(super) struct NamedSeries {
     topics: BTreeMap<Arc<str>, Vec<PartitionStats>>,
     /// Each group's consumer lag, by topic and partition.
     lags: BTreeMap<String, Vec<(String, PartitionIndex, u64)>>,
+    share_lags: BTreeMap<String, Vec<(String, PartitionIndex, u64)>>,
     /// The topics that get per-partition series.
     by_partition: BTreeMap<Arc<str>, Vec<PartitionStats>>,
     left_out: [(&'static str, usize); 3],
@@ -99,7 +100,11 @@ impl SeriesBudget {
 impl NamedSeries {
     /// Merges the shards' stats. The series budget goes to topics first, then groups, then
     /// partitions.
-    pub(super) fn new(shards: &[Arc<ShardStats>], series_max: usize) -> Self {
+    pub(super) fn new(
+        shards: &[Arc<ShardStats>],
+        mut share_lags: ShareGroupLags,
+        series_max: usize,
+    ) -> Self {
         let mut topics = BTreeMap::<Arc<str>, Vec<PartitionStats>>::new();
         for (topic, partitions) in shards.iter().flat_map(|shard| &shard.topics) {
             let known = topics.entry(Arc::clone(topic)).or_default();
@@ -136,14 +141,17 @@ impl NamedSeries {
         let mut by_partition = topics.clone();
         topics.retain(|_, _| budget.take(SERIES_PER_TOPIC));
         let topics_left_out = budget.take_left_out();
-        lags.retain(|_, lags| budget.take(lags.len()));
+        for groups in [&mut lags, &mut share_lags.groups] {
+            groups.retain(|_, lags| budget.take(lags.len()));
+        }
         let omitted_by_shards: usize = shards.iter().map(|shard| shard.committed_left_out).sum();
-        let groups_left_out = budget.take_left_out() + omitted_by_shards;
+        let groups_left_out = budget.take_left_out() + omitted_by_shards + share_lags.left_out;
         by_partition
             .retain(|_, partitions| budget.take(PARTITION_METRICS.len() * partitions.len()));
         Self {
             topics,
             lags,
+            share_lags: share_lags.groups,
             by_partition,
             left_out: [
                 ("topics", topics_left_out),
@@ -184,23 +192,32 @@ impl Collector for NamedSeries {
                 }
             }
         }
-        let mut metric = encoder.encode_descriptor(
-            "group_lag_records",
-            "Records that a group has not committed yet. If it grows: the group needs more members, up to \
-             one for each partition, or faster ones.",
-            None,
-            MetricType::Gauge,
-        )?;
-        for (group, lags) in &self.lags {
-            let group = printable_label(group);
-            for (topic, partition, lag) in lags {
-                let partition = partition.to_string();
-                let labels = [
-                    ("group", group.as_str()),
-                    ("topic", topic),
-                    ("partition", &partition),
-                ];
-                metric.encode_family(&labels)?.encode_gauge(lag)?;
+        for (name, help, groups) in [
+            (
+                "group_lag_records",
+                "Records that a group has not committed yet. If it grows: the group needs more members, up to \
+                 one for each partition, or faster ones.",
+                &self.lags,
+            ),
+            (
+                "share_group_lag_records",
+                "Records that a share group has not finished yet. If it grows: the group needs more members, \
+                 or faster ones.",
+                &self.share_lags,
+            ),
+        ] {
+            let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+            for (group, lags) in groups {
+                let group = printable_label(group);
+                for (topic, partition, lag) in lags {
+                    let partition = partition.to_string();
+                    let labels = [
+                        ("group", group.as_str()),
+                        ("topic", topic),
+                        ("partition", &partition),
+                    ];
+                    metric.encode_family(&labels)?.encode_gauge(lag)?;
+                }
             }
         }
         let mut metric = encoder.encode_descriptor(
@@ -255,7 +272,7 @@ mod tests {
     }
 
     fn named_series<const N: usize>(shards: [ShardStats; N], series_max: usize) -> NamedSeries {
-        NamedSeries::new(&shards.map(Arc::new), series_max)
+        NamedSeries::new(&shards.map(Arc::new), ShareGroupLags::default(), series_max)
     }
 
     #[test]
@@ -321,7 +338,8 @@ mod tests {
                 series_max: 100,
                 ..Page::default()
             };
-            let text = encode_with_cluster(page, None, None, None, FollowerLags::default(), "");
+            let (lags, share_lags) = (FollowerLags::default(), ShareGroupLags::default());
+            let text = encode_with_cluster(page, None, None, None, lags, share_lags, "");
             assert!(text.contains(&format!("group=\"{label}\",")), "{text}");
         }
     }

@@ -15,7 +15,7 @@ use super::named_series::NamedSeries;
 use super::shard_metrics::LabeledSnapshot;
 use super::{
     ClusterSnapshot, FollowerLags, HistogramSnapshot, MemoryStats, PortStats, RequestKind,
-    ShardSnapshot, ShardStats,
+    ShardSnapshot, ShardStats, ShareGroupLags,
 };
 
 const PREFIX: &str = "corelog";
@@ -48,6 +48,7 @@ pub fn encode_with_cluster(
     ports: Option<PortStats>,
     memory: Option<MemoryStats>,
     lags: FollowerLags,
+    share_lags: ShareGroupLags,
     revision: &'static str,
 ) -> String {
     let mut registry = Registry::with_prefix(PREFIX);
@@ -70,7 +71,8 @@ pub fn encode_with_cluster(
         silent: page.silent,
         request_times: page.request_times,
     }));
-    registry.register_collector(Box::new(NamedSeries::new(&page.figures, page.series_max)));
+    let named = NamedSeries::new(&page.figures, share_lags, page.series_max);
+    registry.register_collector(Box::new(named));
     let mut text = String::new();
     text::encode(&mut text, &registry).expect("writing to a string does not fail");
     text
@@ -312,6 +314,7 @@ mod tests {
             None,
             None,
             FollowerLags::default(),
+            ShareGroupLags::default(),
             "debug build",
         );
 

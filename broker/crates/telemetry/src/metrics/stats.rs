@@ -62,3 +62,12 @@ pub struct ShardStats {
     /// How many committed offsets were omitted because of the requested limit.
     pub committed_left_out: usize,
 }
+
+/// The lag of the share groups that a shard or a broker coordinates.
+#[derive(Debug, Default)]
+pub struct ShareGroupLags {
+    /// Each group's lag, by topic and partition.
+    pub groups: BTreeMap<String, Vec<(String, PartitionIndex, u64)>>,
+    /// How many partitions were omitted because of the requested limit.
+    pub left_out: usize,
+}

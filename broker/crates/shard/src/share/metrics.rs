@@ -1,0 +1,167 @@
+//! One shard's metrics and warnings about share groups. The lag is in `lag`.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use corelog_coordinator::share::{Acknowledgement, Acquired};
+use corelog_runtime::{Instant, now};
+use corelog_telemetry::metrics::{Counter, LabeledSnapshot, ShardSnapshot};
+use corelog_types::{ApiError, GroupId, TopicPartition};
+
+use super::ShareGroups;
+use crate::Router;
+
+/// By their numbers in the protocol.
+const ACKNOWLEDGE_TYPES: [&str; 5] = ["gap", "accept", "release", "reject", "renew"];
+
+/// A shard logs each kind of warning at most once in this time, since clients retry.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+pub(super) struct ShareMetrics {
+    acquired: Counter,
+    redelivered: Counter,
+    acknowledged: [Counter; ACKNOWLEDGE_TYPES.len()],
+    pub(super) locks_expired: Counter,
+    pub(super) loads: Counter,
+    pub(super) writes: Counter,
+    pub(super) write_failures: Counter,
+    pub(super) dead_letters: Counter,
+    pub(super) dead_letters_dropped: Counter,
+    /// By [`Warning`].
+    next_warnings: [Cell<Option<Instant>>; 4],
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Warning {
+    Unavailable,
+    DeadLettersDelayed,
+    DeadLettersDropped,
+    DeadLetterIncomplete,
+}
+
+impl ShareMetrics {
+    pub(super) fn count_acquired(&self, acquired: &Acquired) {
+        self.acquired.add(acquired.records.unsigned_abs());
+        for range in acquired.ranges.iter().filter(|it| it.delivery_count > 1) {
+            let records = range.offsets.end.distance_from(range.offsets.start);
+            self.redelivered.add(records.unsigned_abs());
+        }
+    }
+
+    /// `batches` must be valid.
+    pub(super) fn count_acknowledged(&self, batches: &[Acknowledgement]) {
+        for batch in batches {
+            let records = batch.last_offset.abs_diff(batch.first_offset) + 1;
+            let each = records / batch.types.len() as u64;
+            for acknowledge_type in &batch.types {
+                self.acknowledged[usize::from(acknowledge_type.unsigned_abs())].add(each);
+            }
+        }
+    }
+}
+
+impl ShareGroups {
+    #[cold]
+    pub(super) fn warn(
+        &self,
+        router: &Router,
+        group: &GroupId,
+        id: TopicPartition,
+        warning: Warning,
+        error: &ApiError,
+    ) {
+        let (next, image) = (
+            &self.metrics.next_warnings[warning as usize],
+            router.image(),
+        );
+        let Some(topic) = image
+            .topic_by_id(id.topic_id)
+            .filter(|_| next.get() <= Some(now()))
+        else {
+            return;
+        };
+        next.set(Some(now() + WARNING_INTERVAL));
+        let what = match warning {
+            Warning::Unavailable => "a share group cannot use a partition",
+            Warning::DeadLettersDelayed => "a share group's dead letters are delayed",
+            Warning::DeadLettersDropped => "a share group's dead letters are dropped",
+            Warning::DeadLetterIncomplete => "a dead letter lacks its record's key and value",
+        };
+        let (group, partition) = (group.as_str(), format!("{}-{}", topic.name, id.partition));
+        tracing::warn!(?group, %partition, "{what}: {}", error.message);
+    }
+
+    pub(crate) fn add_metrics(&self, snapshot: &mut ShardSnapshot) {
+        let metrics = &self.metrics;
+        snapshot.counters.extend([
+            (
+                "share_records_acquired",
+                "Records delivered to members of share groups.",
+                metrics.acquired.get(),
+            ),
+            (
+                "share_records_redelivered",
+                "Deliveries to share groups that were not a record's first.",
+                metrics.redelivered.get(),
+            ),
+            (
+                "share_locks_expired",
+                "Records that were not acknowledged within share.record.lock.duration.ms.",
+                metrics.locks_expired.get(),
+            ),
+            (
+                "share_state_loads",
+                "Times that a partition's leader loaded a share group's state.",
+                metrics.loads.get(),
+            ),
+            (
+                "share_state_writes",
+                "Times that a partition's leader wrote a share group's state.",
+                metrics.writes.get(),
+            ),
+            (
+                "share_state_write_failures",
+                "Writes of a share group's state that failed, and ended the partition's locks.",
+                metrics.write_failures.get(),
+            ),
+            (
+                "share_dead_letters",
+                "Dead letters appended.",
+                metrics.dead_letters.get(),
+            ),
+            (
+                "share_dead_letters_dropped",
+                "Dead letters that their topic could not take. The log says why.",
+                metrics.dead_letters_dropped.get(),
+            ),
+        ]);
+        let mut acknowledged = LabeledSnapshot {
+            name: "share_records_acknowledged",
+            help: "Records that members of share groups acknowledged, by type.",
+            label: "type",
+            values: Default::default(),
+        };
+        for (name, counter) in ACKNOWLEDGE_TYPES.into_iter().zip(&metrics.acknowledged) {
+            acknowledged.values.insert(name, counter.get());
+        }
+        snapshot.labeled.push(acknowledged);
+        let (mut partitions, mut locked) = (0, 0);
+        for leader in self.leaders.borrow().values().flat_map(|it| it.values()) {
+            partitions += 1;
+            locked += leader.locked_records();
+        }
+        snapshot.gauges.extend([
+            ("share_partitions", "Partitions in use by share groups, counted once for each group.", partitions),
+            ("share_records_locked", "Records that members of share groups hold now.", locked.unsigned_abs()),
+            ("share_memory_bytes", "Memory of share groups' locks and sessions. Its limit is an eighth of shard.memory.bytes.", self.memory.used() as u64),
+        ]);
+        // All shards share one count.
+        if snapshot.shard.get() == 0 {
+            let sessions = self.broker().counts.sessions.get() as u64;
+            snapshot
+                .gauges
+                .push(("share_sessions", "The broker's share sessions.", sessions));
+        }
+    }
+}

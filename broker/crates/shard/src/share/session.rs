@@ -1,0 +1,335 @@
+//! A member's share session with this broker. The listener checks its epochs and its rights.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use corelog_collections::DynSort;
+use corelog_coordinator::share::Acknowledgement;
+use corelog_metadata::shard_of;
+use corelog_protocol::{ErrorCode, ShardId, TopicId};
+use corelog_runtime::now;
+use corelog_runtime::remote::{self, ReplyReceiver, ReplySender};
+use corelog_types::{ApiError, GroupId, TopicPartition};
+use futures_util::future::LocalBoxFuture;
+
+use super::acknowledge::AcknowledgeRequest;
+use super::fetch::Fetch;
+use super::limits::{SESSION_PARTITION_BYTES, ShareSessionCounts, out_of_memory};
+use super::message::{Request, stopping};
+use super::reports::SessionHandle;
+use super::request::{Outcomes, ShareFetchParams, ShareResponse};
+use crate::Router;
+
+/// Holds nothing of its shard, so it can migrate with its connection. Dropping it on any thread
+/// releases its records.
+pub struct ShareSession {
+    pub(super) handle: Arc<SessionHandle>,
+    pub(super) entries: BTreeMap<TopicPartition, Entry>,
+    /// The partitions that may have records, in the order in which a fetch asks them. All others
+    /// will report.
+    pub(super) ready: VecDeque<TopicPartition>,
+    /// Partitions that were removed since the last request.
+    forgotten: Vec<TopicPartition>,
+    /// For each shard that was asked for records. A task there waits for the sender's drop.
+    close_signals: Vec<(ShardId, ReplySender<()>)>,
+    /// With the offset of the image that it is from.
+    lock_duration: Option<(i64, Duration)>,
+    counts: Arc<ShareSessionCounts>,
+}
+
+pub(super) struct Entry {
+    /// It is in [`ShareSession::ready`], or will be when the current fetch ends.
+    pub(super) is_ready: bool,
+    /// No fetch has asked it yet.
+    pub(super) is_new: bool,
+    /// Its records have waited for `min_bytes` during a whole fetch.
+    pub(super) is_overdue: bool,
+}
+
+impl Router {
+    /// # Errors
+    /// SHARE_SESSION_LIMIT_REACHED.
+    pub fn open_share_session(&self, group: GroupId) -> Result<ShareSession, ApiError> {
+        let groups = &self.shard.share_groups;
+        let broker = groups.broker();
+        let limit = broker.config.group_share_max_share_sessions;
+        if !broker.counts.sessions.increment_below(limit as usize) {
+            return Err(ApiError::new(
+                ErrorCode::ShareSessionLimitReached,
+                format!(
+                    "this broker has {limit} share sessions: raise `group.share.max.share.sessions`"
+                ),
+            ));
+        }
+        groups.last_session_number.update(|it| it + 1);
+        let holder =
+            groups.last_session_number.get() << u16::BITS | u64::from(self.shard_id().get());
+        Ok(ShareSession {
+            handle: Arc::new(SessionHandle::new(group, holder)),
+            entries: BTreeMap::new(),
+            ready: VecDeque::new(),
+            forgotten: Vec::new(),
+            close_signals: Vec::new(),
+            lock_duration: None,
+            counts: Arc::clone(&broker.counts),
+        })
+    }
+
+    /// Applies the acknowledgements, waits until they are durable, and then fetches. The partitions
+    /// of a topic that `check_read` refuses get its error, and stay in the session.
+    ///
+    /// Not cancel safe: drop the session with the future.
+    pub fn share_request<'a>(
+        &'a self,
+        session: &'a mut ShareSession,
+        acknowledgements: Vec<(TopicPartition, Vec<Acknowledgement>)>,
+        is_renew: bool,
+        fetch: Option<ShareFetchParams>,
+        check_read: &'a dyn Fn(TopicId) -> Result<(), ApiError>,
+    ) -> LocalBoxFuture<'a, ShareResponse> {
+        Box::pin(async move {
+            let (received_at, mut outcomes) = (now(), Outcomes::default());
+            let fetch = fetch.filter(|it| it.max_records > 0);
+            let mut left = session.take_forgotten(&acknowledgements);
+            if fetch.is_some() {
+                session.deny(check_read, &mut left, &mut outcomes);
+            }
+            let requests = session.split(self.shards(), acknowledgements, is_renew, left);
+            self.acknowledge_on_shards(requests, &mut outcomes).await;
+            if let Some(params) = fetch {
+                Fetch::new(self, session, params, received_at, &mut outcomes)
+                    .run()
+                    .await;
+            }
+            ShareResponse {
+                lock_duration: session.lock_duration(self),
+                partitions: outcomes.0.into_values().collect(),
+            }
+        })
+    }
+
+    /// Like dropping the session, but returns only when other members can acquire its records.
+    pub fn close_share_session(&self, session: ShareSession) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            for (shard, _) in &session.close_signals {
+                let handle = Arc::clone(&session.handle);
+                if *shard == self.shard_id() {
+                    self.shard.share_groups.detach_everywhere(&handle);
+                } else {
+                    self.send_share(*shard, |reply| Request::Close(handle, reply))
+                        .await;
+                }
+            }
+        })
+    }
+
+    /// The shards work concurrently, so that their writes can share an fsync.
+    async fn acknowledge_on_shards(
+        &self,
+        requests: Vec<(ShardId, AcknowledgeRequest)>,
+        outcomes: &mut Outcomes,
+    ) {
+        let (mut local, mut forwarded) = (None, Vec::new());
+        for (shard, request) in requests {
+            for (id, _) in &request.partitions {
+                // It stays only if the shard does not respond.
+                outcomes.of(*id).acknowledge_error = Some(stopping());
+            }
+            if shard == self.shard_id() {
+                local = Some(request);
+            } else {
+                forwarded
+                    .push(self.send_share(shard, |reply| Request::Acknowledge(request, reply)));
+            }
+        }
+        let mut results = match local {
+            Some(request) => request.execute(self).await,
+            None => Vec::new(),
+        };
+        for response in forwarded {
+            results.extend(response.await.unwrap_or_default());
+        }
+        for (id, result) in results {
+            outcomes.of(id).acknowledge_error = result.err();
+        }
+    }
+}
+
+impl ShareSession {
+    /// Adds a partition, which need not exist: clients name a partition only once, and this broker
+    /// may not know its topic yet.
+    ///
+    /// # Errors
+    /// SHARE_SESSION_LIMIT_REACHED, if the broker's sessions have too many partitions.
+    pub fn add(&mut self, router: &Router, id: TopicPartition) -> Result<(), ApiError> {
+        if self.entries.contains_key(&id) {
+            return Ok(());
+        }
+        let memory = router.shard.share_groups.memory.limit() * usize::from(router.shards());
+        if !self
+            .counts
+            .partitions
+            .increment_below(memory / SESSION_PARTITION_BYTES)
+        {
+            return Err(ApiError {
+                code: ErrorCode::ShareSessionLimitReached,
+                ..out_of_memory()
+            });
+        }
+        let entry = Entry {
+            is_ready: true,
+            is_new: true,
+            is_overdue: false,
+        };
+        self.entries.insert(id, entry);
+        self.ready.push_back(id);
+        Ok(())
+    }
+
+    /// Stops fetching from a partition. The records that the session holds there stay locked.
+    pub fn forget(&mut self, id: TopicPartition) {
+        if self.entries.remove(&id).is_some() {
+            self.counts.partitions.subtract(1);
+            self.forgotten.push(id);
+        }
+    }
+
+    pub fn forget_all(&mut self) {
+        while let Some((&id, _)) = self.entries.first_key_value() {
+            self.forget(id);
+        }
+    }
+
+    /// Sorted by id.
+    pub fn partitions(&self) -> impl Iterator<Item = TopicPartition> {
+        self.entries.keys().copied()
+    }
+
+    pub(super) fn mark_ready(&mut self, id: TopicPartition) {
+        if let Some(entry) = self.entries.get_mut(&id)
+            && !std::mem::replace(&mut entry.is_ready, true)
+        {
+            self.ready.push_back(id);
+        }
+    }
+
+    /// Resolves when the session is dropped. `None` if `shard` has got its signal before.
+    pub(super) fn close_signal_for(&mut self, shard: ShardId) -> Option<ReplyReceiver<()>> {
+        if self.close_signals.iter().any(|it| it.0 == shard) {
+            return None;
+        }
+        let (sender, receiver) = remote::channel();
+        self.close_signals.push((shard, sender));
+        Some(receiver)
+    }
+
+    /// A forgotten partition keeps the session until its last record there is acknowledged.
+    fn take_forgotten(
+        &mut self,
+        acknowledgements: &[(TopicPartition, Vec<Acknowledgement>)],
+    ) -> Vec<TopicPartition> {
+        let mut forgotten = std::mem::take(&mut self.forgotten);
+        if !forgotten.is_empty() {
+            self.rebuild_ready();
+        }
+        forgotten.extend(acknowledgements.iter().map(|it| it.0));
+        forgotten.retain(|id| !self.entries.contains_key(id));
+        forgotten
+    }
+
+    /// Fails the partitions that may not be read. Their shards forget the session, which would
+    /// otherwise be woken for records in place of another.
+    fn deny(
+        &mut self,
+        check_read: &dyn Fn(TopicId) -> Result<(), ApiError>,
+        forgotten: &mut Vec<TopicPartition>,
+        outcomes: &mut Outcomes,
+    ) {
+        let (mut topic, mut denial) = (None, None);
+        for (id, entry) in &mut self.entries {
+            if topic.replace(id.topic_id) != Some(id.topic_id) {
+                denial = check_read(id.topic_id).err();
+            }
+            if denial.is_some() {
+                outcomes.of(*id).fetch_error.clone_from(&denial);
+                forgotten.extend((!entry.is_new).then_some(*id));
+                (entry.is_ready, entry.is_new) = (true, true);
+            }
+        }
+        if !outcomes.0.is_empty() {
+            self.ready.retain(|id| !outcomes.0.contains_key(id));
+        }
+    }
+
+    /// Divides the acknowledgements and the forgotten partitions among their shards.
+    fn split(
+        &mut self,
+        shards: u16,
+        mut acknowledgements: Vec<(TopicPartition, Vec<Acknowledgement>)>,
+        is_renew: bool,
+        forgotten: Vec<TopicPartition>,
+    ) -> Vec<(ShardId, AcknowledgeRequest)> {
+        acknowledgements.dyn_sort_by_key(|it| it.0);
+        let mut requests = Vec::new();
+        for (id, batches) in acknowledgements {
+            let request = self.request_for(&mut requests, id, shards);
+            request.is_renew = is_renew;
+            match request.partitions.last_mut() {
+                Some((last, earlier)) if *last == id => earlier.extend(batches),
+                _ => request.partitions.push((id, batches)),
+            }
+        }
+        for id in forgotten {
+            self.request_for(&mut requests, id, shards)
+                .forgotten
+                .push(id);
+        }
+        requests
+    }
+
+    fn request_for<'a>(
+        &self,
+        requests: &'a mut Vec<(ShardId, AcknowledgeRequest)>,
+        id: TopicPartition,
+        shards: u16,
+    ) -> &'a mut AcknowledgeRequest {
+        let shard = shard_of(id.topic_id, id.partition, shards);
+        let index = requests.iter().position(|it| it.0 == shard);
+        let index = index.unwrap_or_else(|| {
+            requests.push((shard, AcknowledgeRequest::new(Arc::clone(&self.handle))));
+            requests.len() - 1
+        });
+        &mut requests[index].1
+    }
+
+    /// Drops forgotten partitions, and the second place of those that were added again.
+    fn rebuild_ready(&mut self) {
+        self.entries.values_mut().for_each(|it| it.is_ready = false);
+        for id in std::mem::take(&mut self.ready) {
+            self.mark_ready(id);
+        }
+    }
+
+    fn lock_duration(&mut self, router: &Router) -> Duration {
+        router.with_image(|image| {
+            self.lock_duration.take_if(|it| it.0 != image.offset);
+            let config = || {
+                router
+                    .shard
+                    .share_groups
+                    .config_of(&self.handle.group, image)
+            };
+            let look_up = || (image.offset, config().record_lock_duration);
+            self.lock_duration.get_or_insert_with(look_up).1
+        })
+    }
+}
+
+impl Drop for ShareSession {
+    fn drop(&mut self) {
+        self.handle.close();
+        self.counts.sessions.subtract(1);
+        self.counts.partitions.subtract(self.entries.len());
+    }
+}
