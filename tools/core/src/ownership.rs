@@ -1,9 +1,10 @@
 //! Gives the files that root creates in a broker's directory to the broker's user.
 
-use std::fs::{self, Metadata};
+use std::fs::{self, File, Metadata};
 use std::io;
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, lchown};
-use std::path::{Path, PathBuf};
+use std::path::{Path, PathBuf, absolute};
 use std::time::{Duration, SystemTime};
 
 use crate::output;
@@ -27,7 +28,10 @@ impl OwnerGuard {
     /// does not exist yet belongs to its parent's owner.
     #[must_use]
     pub fn new(directory: &Path) -> Option<Self> {
-        let directory = directory.canonicalize().unwrap_or(directory.to_owned());
+        let directory = directory
+            .canonicalize()
+            .or_else(|_| absolute(directory))
+            .ok()?;
         let owner = directory.ancestors().find_map(|it| it.metadata().ok())?;
         let is_root = fs::metadata("/proc/self").ok()?.uid() == ROOT;
         (is_root && owner.uid() != ROOT).then(|| Self {
@@ -44,7 +48,13 @@ impl OwnerGuard {
                 lchown(path, Some(self.owner.uid()), Some(self.owner.gid()))?;
             }
             if file.is_dir() {
-                fs::read_dir(path)?.try_for_each(|entry| self.give(&entry?.path()))?;
+                // Go by the descriptor: the owner could replace the directory by a symbolic link.
+                let directory = File::open(path)?;
+                let opened = directory.metadata()?;
+                if (opened.dev(), opened.ino()) == (file.dev(), file.ino()) {
+                    fs::read_dir(format!("/proc/self/fd/{}", directory.as_raw_fd()))?
+                        .try_for_each(|entry| self.give(&entry?.path()))?;
+                }
             }
             Ok(())
         };
@@ -70,7 +80,6 @@ impl Drop for OwnerGuard {
 
 #[cfg(test)]
 mod tests {
-    use std::fs::File;
     use std::os::unix::fs::symlink;
 
     use super::*;

@@ -88,9 +88,9 @@ pub(super) fn run(arguments: &RepairArguments, format: Format) -> anyhow::Result
         return Err(NotALog::new(&arguments.path, problem).into());
     }
     let is_ours = root.join(JOURNAL_FOLDER).is_dir();
+    let _owner = OwnerGuard::new(&root);
     // The lock keeps a broker from changing the files or starting on a partial repair.
     let _lock = is_ours.then(|| FolderLock::take(&root)).transpose()?;
-    let _owner = OwnerGuard::new(&root);
     let checkpoints = is_ours
         .then(|| Checkpoints::load(&root, &journal))
         .transpose()?;

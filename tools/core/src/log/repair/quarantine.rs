@@ -16,7 +16,7 @@
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -253,6 +253,9 @@ impl Quarantine {
         }
         let write = || -> io::Result<()> {
             let mut new = File::create(&temporary)?;
+            // The broker must be able to append to it. Only root may give a file away.
+            let dir = fs::metadata(file.parent().unwrap_or(file))?;
+            let _ = fchown(&new, Some(dir.uid()), Some(dir.gid()));
             if is_there {
                 io::copy(&mut File::open(file)?, &mut new)?;
             }
