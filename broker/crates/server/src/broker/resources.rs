@@ -134,8 +134,14 @@ impl Resources {
     }
 
     fn of(machine: &Machine, config: &mut BrokerConfig) -> Result<Self, ResourceError> {
-        if machine.cpus.is_empty() && config.cores != Cores::All {
-            return Err(ResourceError::UnknownCores);
+        if machine.cpus.is_empty() {
+            if config.cores != Cores::All {
+                return Err(ResourceError::UnknownCores);
+            }
+            tracing::warn!(
+                "The broker runs one shard, because it {}.",
+                ResourceError::UnknownCores
+            );
         }
         let cores = config.cores.choose(&machine.cpus)?;
         let is_open = config.cores == Cores::All;
