@@ -1,28 +1,32 @@
 //! A connection in Kafka's protocol, with one request at a time.
 //!
-//! The client uses it to recognize a Kafka port, and `corelog` to stand in for Kafka's scripts.
+//! The client uses it to recognize a Kafka port. `corelog` uses it to stand in for Kafka's
+//! scripts, and to read the source of a mirror.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage, RequestHeader, Writer};
 use futures_util::future::BoxFuture;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::timeout;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::time::{Instant, timeout};
 
 use super::dial::connect;
 use super::driver::Socket;
-use super::login::{Login, unproven};
+use super::login::{Login, renewal_delay, unproven};
 use crate::config::{AdminSettings, ClientConfig, ConnectionSettings, SaslSettings};
 use crate::error::{ConfigError, ConnectionError};
 
 /// Enough for the metadata of a million partitions.
 const MAX_RESPONSE_BYTES: u32 = 100 << 20;
+/// Kafka refuses to re-authenticate a connection more often.
+const MIN_RENEWAL_DELAY: Duration = Duration::from_secs(1);
 
 /// Opens connections with the settings of an admin client.
 pub struct KafkaConnector(AdminSettings);
@@ -54,9 +58,7 @@ impl KafkaConnector {
         let opened = timeout(settings.setup_timeout, async {
             let socket = open_socket(address, settings).await?;
             let mut connection = KafkaConnection::new(socket, address, settings);
-            if let Some(sasl) = &settings.security.sasl {
-                connection.log_in(sasl).await?;
-            }
+            connection.log_in().await?;
             Ok(connection)
         });
         opened.await.map_err(|_| ConnectionError::SetupTimeout {
@@ -79,13 +81,18 @@ pub(super) async fn open_socket(
     Ok(Box::new(socket))
 }
 
-/// A connection to a Kafka listener. It is unusable after an error.
+/// A connection to a Kafka listener. It is unusable after an error or a cancelled call.
 pub struct KafkaConnection {
-    socket: Box<dyn Socket>,
+    socket: BufReader<Box<dyn Socket>>,
     address: String,
     client_id: String,
     request_timeout: Duration,
     correlation_id: i32,
+    /// Limits the memory that a response's claimed length reserves.
+    largest_body: usize,
+    sasl: Option<Arc<SaslSettings>>,
+    /// When to re-authenticate (KIP-368), if the broker limits the session.
+    renew_at: Option<Instant>,
 }
 
 impl KafkaConnection {
@@ -95,11 +102,14 @@ impl KafkaConnection {
         settings: &ConnectionSettings,
     ) -> Self {
         Self {
-            socket,
+            socket: BufReader::new(socket),
             address: address.to_owned(),
             client_id: settings.client_id.clone(),
             request_timeout: settings.request_timeout,
             correlation_id: 0,
+            largest_body: 0,
+            sasl: settings.security.sasl.clone(),
+            renew_at: None,
         }
     }
 
@@ -115,7 +125,19 @@ impl KafkaConnection {
         version: i16,
         request: &impl KafkaMessage<'a>,
     ) -> Result<KafkaResponse, ConnectionError> {
-        self.correlation_id += 1;
+        if self.renew_at.is_some_and(|it| it <= Instant::now()) {
+            self.log_in().await?;
+        }
+        self.send(api, version, request).await
+    }
+
+    async fn send<'a>(
+        &mut self,
+        api: KafkaApi,
+        version: i16,
+        request: &impl KafkaMessage<'a>,
+    ) -> Result<KafkaResponse, ConnectionError> {
+        self.correlation_id = self.correlation_id.checked_add(1).unwrap_or(0);
         let header = RequestHeader {
             api_key: api.key(),
             api_version: version,
@@ -153,13 +175,19 @@ impl KafkaConnection {
                 Ok(Ok(body)) => Ok(KafkaResponse {
                     address,
                     version,
-                    body,
+                    body: body.into(),
                 }),
-                Ok(Err(error)) => Err(ConnectionError::Socket {
-                    address,
-                    action: api.name(),
-                    source: Arc::new(error),
-                }),
+                Ok(Err(error)) => {
+                    let error = ConnectionError::Socket {
+                        address,
+                        action: api.name(),
+                        source: Arc::new(error),
+                    };
+                    // In TLS 1.3, a client learns at its first read that its certificate was rejected.
+                    #[cfg(feature = "tls")]
+                    let error = super::tls::diagnose(error);
+                    Err(error)
+                }
                 Err(_elapsed) => Err(ConnectionError::RequestTimeout {
                     address,
                     request: api.name(),
@@ -179,19 +207,29 @@ impl KafkaConnection {
         {
             return Err(io::Error::other("the response is not in Kafka's protocol"));
         }
-        let mut body = Vec::new();
+        let mut body = Vec::with_capacity((length as usize).min(2 * self.largest_body));
         frame.read_to_end(&mut body).await?;
+        self.largest_body = self.largest_body.max(body.len());
         match frame.limit() {
             0 => Ok(body),
             _ => Err(io::ErrorKind::UnexpectedEof.into()),
         }
     }
 
-    async fn log_in(&mut self, settings: &Arc<SaslSettings>) -> Result<(), ConnectionError> {
+    fn log_in(&mut self) -> BoxFuture<'_, Result<(), ConnectionError>> {
+        Box::pin(async move {
+            match self.sasl.clone() {
+                Some(settings) => self.exchange_sasl(&settings).await,
+                None => Ok(()),
+            }
+        })
+    }
+
+    async fn exchange_sasl(&mut self, settings: &Arc<SaslSettings>) -> Result<(), ConnectionError> {
         let (mut login, first) = Login::begin(settings).await?;
         let mechanism = &login.mechanism();
         let request = SaslHandshakeRequest { mechanism };
-        let response = self.call(KafkaApi::SaslHandshake, 1, &request).await?;
+        let response = self.send(KafkaApi::SaslHandshake, 1, &request).await?;
         let response: SaslHandshakeResponse<'_> = response.decode()?;
         if response.error_code != ErrorCode::None.code() {
             let offered = response.mechanisms.join(", ");
@@ -215,7 +253,7 @@ impl KafkaConnection {
 
     async fn authenticate(&mut self, auth_bytes: &[u8]) -> Result<Vec<u8>, ConnectionError> {
         let request = SaslAuthenticateRequest { auth_bytes };
-        let response = self.call(KafkaApi::SaslAuthenticate, 1, &request).await?;
+        let response = self.send(KafkaApi::SaslAuthenticate, 1, &request).await?;
         let response: SaslAuthenticateResponse<'_> = response.decode()?;
         if response.error_code != ErrorCode::None.code() {
             return Err(self.refusal(
@@ -224,6 +262,10 @@ impl KafkaConnection {
                     .unwrap_or("the broker gave no reason"),
             ));
         }
+        self.renew_at = u64::try_from(response.session_lifetime_ms)
+            .ok()
+            .filter(|it| *it > 0)
+            .map(|it| Instant::now() + renewal_delay(it).max(MIN_RENEWAL_DELAY));
         Ok(response.auth_bytes.to_vec())
     }
 
@@ -239,10 +281,18 @@ impl KafkaConnection {
 pub struct KafkaResponse {
     address: String,
     version: i16,
-    body: Vec<u8>,
+    body: Bytes,
 }
 
 impl KafkaResponse {
+    /// Keeps bytes that the decoded message borrows, without a copy.
+    ///
+    /// # Panics
+    /// If `field` is not a part of this response.
+    pub fn share(&self, field: &[u8]) -> Bytes {
+        self.body.slice_ref(field)
+    }
+
     /// Decodes the body in the version of its request.
     pub fn decode<'a, M: KafkaMessage<'a>>(&'a self) -> Result<M, ConnectionError> {
         M::decode(&self.body, self.version).map_err(|error| ConnectionError::Malformed {

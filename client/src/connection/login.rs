@@ -89,15 +89,19 @@ impl<'a> Login<'a> {
                 .map_err(|it| unproven(address, &it))?;
         }
         if response.session_lifetime_ms > 0 {
-            let lifetime = Duration::from_millis(response.session_lifetime_ms);
-            // With jitter, because a token expires for all connections at once.
-            let delay = lifetime
-                .min(crate::TIMEOUT_MAX)
-                .mul_f64(rand::random_range(0.7..0.85));
+            let delay = renewal_delay(response.session_lifetime_ms);
             renew_after(delay.max(MIN_RENEWAL_DELAY), connection, self.settings);
         }
         Ok(())
     }
+}
+
+/// The time until re-authentication. It has jitter, because a token expires for all connections at
+/// once.
+pub(super) fn renewal_delay(session_lifetime_ms: u64) -> Duration {
+    Duration::from_millis(session_lifetime_ms)
+        .min(crate::TIMEOUT_MAX)
+        .mul_f64(rand::random_range(0.7..0.85))
 }
 
 pub(super) fn unproven(address: &str, error: &SaslError) -> ConnectionError {
