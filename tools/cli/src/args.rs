@@ -17,6 +17,7 @@ use crate::consume::arguments::ConsumeArguments;
 use crate::debug::DebugCommand;
 use crate::group::arguments::GroupCommand;
 use crate::log::arguments::LogCommand;
+use crate::mirror::MirrorCommand;
 use crate::moment::{self, Moment};
 use crate::produce::arguments::ProduceArguments;
 use crate::quota::QuotaCommand;
@@ -104,6 +105,11 @@ pub(crate) enum Command {
     Remote {
         #[command(subcommand)]
         command: RemoteCommand,
+    },
+    /// Copy a running Kafka or Corelog cluster with equal offsets, and switch over to the copy.
+    Mirror {
+        #[command(subcommand)]
+        command: MirrorCommand,
     },
     /// Write the lines of stdin to a topic, one record per line.
     ///

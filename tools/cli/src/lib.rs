@@ -17,6 +17,7 @@ mod debug;
 mod doctor;
 mod group;
 mod manual;
+mod mirror;
 mod quota;
 mod remote;
 mod scripts;
@@ -106,6 +107,7 @@ fn run(cli: &mut Cli, version: &'static str) -> anyhow::Result<ExitCode> {
         Command::Acl { command } => Box::pin(acl::run(command, &cli.global)),
         Command::Quota { command } => Box::pin(quota::run(command, &cli.global)),
         Command::Remote { command } => Box::pin(remote::run(command, &cli.global)),
+        Command::Mirror { command } => Box::pin(mirror::run(command, &cli.global)),
         Command::Debug { command } => Box::pin(debug::run(command, &cli.global, version)),
         Command::Produce(arguments) => produce::run(arguments, &cli.global),
         Command::Consume(arguments) => consume::run(arguments, &cli.global),

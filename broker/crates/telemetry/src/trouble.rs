@@ -132,6 +132,11 @@ trouble_kinds! {
     GroupBehind = "group_behind", Degraded;
     GroupIdle = "group_idle", Notice;
 
+    // The console and `corelog mirror status` find these in what the copiers report.
+    MirrorStopped = "mirror_stopped", Degraded;
+    MirrorStalled = "mirror_stalled", Degraded;
+    MirrorIncomplete = "mirror_incomplete", Degraded;
+
     // A kind of a later version, by its impact.
     OtherFailure = "other_failure", Failed;
     Other = "other", Degraded;

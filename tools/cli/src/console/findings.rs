@@ -78,7 +78,10 @@ pub(super) fn of(sample: &Sample, history: &History, commands: &Commands) -> Vec
             commands,
         )
     });
+    let mirrors = sample.mirrors.iter().flat_map(|it| it.findings());
+    let mirrors = mirrors.map(|it| Finding::new(it.kind, "topics", it.what, &it.remedy));
     let mut findings: Vec<Finding> = described
+        .chain(mirrors.take(MAX_PER_KIND))
         .chain(disks.take(MAX_PER_KIND))
         .chain(stalled_reassignments(&sample.reassignments, sample.at))
         .chain(slow.take(MAX_PER_KIND))

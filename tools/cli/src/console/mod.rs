@@ -8,7 +8,7 @@ mod assets;
 mod commands;
 mod findings;
 mod guard;
-mod server;
+pub(crate) mod server;
 mod timestamps;
 
 use std::net::SocketAddr;
@@ -20,8 +20,8 @@ use axum::middleware::{from_fn_with_state, map_response};
 use axum::routing::get;
 use clap::Args;
 use corelog_cli_core::console::{error, history, records, sample, sampler, with_call_timeout};
+use corelog_cli_core::rate_limiter::byte_rate;
 use corelog_client::Admin;
-use corelog_config::ByteSize;
 use serde_json::json;
 
 use crate::admin::connect;
@@ -53,12 +53,6 @@ fn interval(text: &str) -> Result<Duration, &'static str> {
     let allowed = Duration::from_millis(100)..=Duration::from_secs(60);
     let interval = duration(text).ok().filter(|it| allowed.contains(it));
     interval.ok_or("expected a duration from 100ms to 1m")
-}
-
-fn byte_rate(text: &str) -> Result<u64, &'static str> {
-    let bytes = ByteSize::parse(text.strip_suffix("/s").unwrap_or(text));
-    let rate = bytes.filter(|it| *it > 0).map(i64::unsigned_abs);
-    rate.ok_or("expected bytes per second above 0, as in 64MiB")
 }
 
 /// What the request handlers share.

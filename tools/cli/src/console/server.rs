@@ -1,4 +1,4 @@
-//! Accepts HTTP connections on loopback, and bounds their number and their idle time.
+//! Accepts HTTP connections, and bounds their number and their idle time.
 
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -55,7 +55,7 @@ pub(super) async fn bind(chosen: Option<SocketAddr>) -> anyhow::Result<TcpListen
     bound.with_context(|| format!("cannot listen on {address} (--listen chooses another address)"))
 }
 
-pub(super) async fn serve(listener: TcpListener, router: Router) {
+pub(crate) async fn serve(listener: TcpListener, router: Router) {
     serve_within(listener, router, MAX_CONNECTIONS, IDLE_TIMEOUT).await;
 }
 

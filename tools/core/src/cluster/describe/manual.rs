@@ -34,6 +34,9 @@ pub fn entry(kind: TroubleKind) -> &'static str {
             "broker/docs/faults.md#replicas-do-not-move"
         }
         Kind::ObjectStore => "broker/docs/faults.md#the-object-store-fails",
+        Kind::MirrorStopped => "broker/docs/faults.md#a-mirror-has-stopped",
+        Kind::MirrorStalled => "broker/docs/faults.md#a-mirror-does-not-advance",
+        Kind::MirrorIncomplete => "broker/docs/faults.md#a-mirror-lacks-records",
         Kind::OtherFailure | Kind::Other | Kind::OtherNotice => "broker/docs/faults.md#symptoms",
         Kind::DiskFull => "broker/docs/full_disk.md#the-disk-is-full",
         Kind::DiskFilling => "broker/docs/full_disk.md#the-disk-is-filling-up",

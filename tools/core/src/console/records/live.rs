@@ -13,10 +13,10 @@ use super::cursor::{Cursor, Direction, Position};
 use super::filter::Filter;
 use super::lines::{Line, LineSender};
 use super::query::RecordsQuery;
-use super::rate_limiter::RateLimiter;
 use super::scan::Scan;
 use super::selection::{Ranges, Selection};
 use super::topic_reader::TopicReader;
+use crate::rate_limiter::RateLimiter;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const ROWS_PER_POLL: usize = 100;

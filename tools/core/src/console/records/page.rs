@@ -8,10 +8,10 @@ use tokio::time::{Instant, sleep_until};
 use super::cursor::{Cursor, Direction, Position};
 use super::lines::{EndReason, Line, LineSender};
 use super::query::RecordsQuery;
-use super::rate_limiter::RateLimiter;
 use super::scan::Scan;
 use super::selection::Selection;
 use super::topic_reader::TopicReader;
+use crate::rate_limiter::RateLimiter;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 /// Beyond this, a page without a filter ends. Until it has a row, it is throttled like a search.

@@ -20,6 +20,8 @@ use super::error::ApiError;
 use super::history::{Figure, Point, Subject};
 use crate::args::Global;
 use crate::cluster::describe::{Broker, Overview, State, views};
+use crate::mirror::STATE_TOPIC;
+use crate::mirror::watch::Snapshot;
 use crate::replicas::balance;
 use groups::Groups;
 use reassignments::Reassignments;
@@ -40,6 +42,8 @@ pub struct Sample {
     pub cluster: Result<Overview, ApiError>,
     pub shards: Result<Shards, ApiError>,
     pub transactions: Transactions,
+    /// `None` unless the user may see the state of a `corelog mirror run`.
+    pub mirrors: Option<Snapshot>,
 }
 
 pub fn now() -> i64 {
@@ -119,6 +123,12 @@ impl Sample {
         if let Ok(overview) = &mut cluster {
             overview.ask_nodes(admin).await;
         }
+        let mirrors = match names.contains(&STATE_TOPIC) {
+            true => Snapshot::take(admin, previous.and_then(|it| it.mirrors.as_ref()))
+                .await
+                .ok(),
+            false => None,
+        };
         let previous_shards = previous.and_then(|it| it.shards.as_ref().ok());
         Ok(Self {
             at,
@@ -131,6 +141,7 @@ impl Sample {
                 .map_err(ApiError::from)
                 .and_then(|it| shards::of(it, previous_shards, seconds)),
             transactions,
+            mirrors,
             topics,
             replicas,
         })

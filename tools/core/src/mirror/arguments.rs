@@ -1,0 +1,181 @@
+//! The arguments of `corelog mirror`.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand, ValueEnum};
+use corelog_client::ConfigError;
+use regex::Regex;
+
+use super::settings::target_setting;
+use super::source::Source;
+use super::state_topic::STATE_TOPIC;
+use crate::args::Setting;
+use crate::duration::duration;
+use crate::rate_limiter::byte_rate;
+
+#[derive(Debug, Subcommand)]
+pub enum MirrorCommand {
+    /// Copy a running cluster's topics, settings, group offsets and ACLs, until Ctrl-C.
+    ///
+    /// Each record keeps its offset. The copies are read-only until they are promoted. The source
+    /// is never changed. After a restart, copying continues where it ended.
+    Run(RunArguments),
+    /// Show each mirror's lag, the time left, and problems.
+    ///
+    /// Exits with 1 if there is a problem. Needs no source.
+    Status {
+        /// The topics [default: all].
+        #[arg(value_name = "TOPIC", value_delimiter = ',')]
+        topics: Vec<String>,
+    },
+    /// Make mirrors writable once they have all records. Stop the topics' producers first.
+    ///
+    /// Waits until the source gets no more records, no transaction is open there, and `mirror run`
+    /// has copied everything. Then copies the groups' offsets once more. It can be repeated.
+    Promote(PromoteArguments),
+    /// Make mirrors writable at once, without the source. They never get the records that they lack.
+    ///
+    /// Aborts the transactions that are open in the mirrors. It can be repeated.
+    Failover(FailoverArguments),
+}
+
+#[derive(Debug, Args)]
+pub struct RunArguments {
+    #[command(flatten)]
+    pub(super) source: SourceArguments,
+    /// Copy the topics whose names contain a match, as in '^orders$'. May be repeated [default: all].
+    ///
+    /// A name that begins with `__` needs a pattern that contains `__`.
+    #[arg(long = "topic", value_name = "REGEX")]
+    included: Vec<Regex>,
+    /// Leave out the topics whose names contain a match. May be repeated.
+    #[arg(long = "exclude", value_name = "REGEX")]
+    excluded: Vec<Regex>,
+    /// The bytes per second to read from the source, as in 50MiB [default: no limit].
+    #[arg(long, value_name = "BYTES", value_parser = byte_rate)]
+    pub(super) rate: Option<u64>,
+    /// What happens to the source's ACLs.
+    #[arg(long, value_enum, default_value_t = Security::All)]
+    pub(super) security: Security,
+    /// Replicas per partition of new mirrors [default: the broker's `default.replication.factor`].
+    #[arg(long, value_parser = clap::value_parser!(i16).range(1..))]
+    pub(super) replication_factor: Option<i16>,
+    /// A setting of replication, flushing or tiering for new mirrors, for example
+    /// `remote.storage.enable=true`. May be repeated. All other settings follow the source.
+    #[arg(long = "config", value_name = "NAME=VALUE", value_parser = target_setting)]
+    pub(super) configs: Vec<Setting>,
+    /// How often topics, settings, group offsets and ACLs are compared, from 100ms to 20s.
+    #[arg(long, value_name = "DURATION", value_parser = interval, default_value = "5s")]
+    pub(super) interval: Duration,
+    /// Serve /metrics on this address, without authentication.
+    #[arg(long, value_name = "IP:PORT")]
+    pub http_listen: Option<SocketAddr>,
+    /// Only check disk space, settings, batch sizes and ACLs. Exits with 1 if there is a problem.
+    #[arg(long)]
+    pub dry_run: bool,
+}
+
+impl RunArguments {
+    pub(super) fn selects(&self, topic: &str) -> bool {
+        let is_reserved = topic.starts_with("__");
+        let includes =
+            |it: &Regex| it.is_match(topic) && (!is_reserved || it.as_str().contains("__"));
+        let is_included = match self.included.as_slice() {
+            [] => !is_reserved,
+            patterns => patterns.iter().any(includes),
+        };
+        is_included && topic != STATE_TOPIC && !self.excluded.iter().any(|it| it.is_match(topic))
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+pub(super) enum Security {
+    /// They are copied, and new topics wait unless all of them are enforced here.
+    #[value(alias = "auto")]
+    All,
+    /// They are copied, but no topic waits for an ACL that cannot be stored or is not enforced.
+    Partial,
+    /// They are not copied.
+    None,
+}
+
+fn interval(text: &str) -> Result<Duration, &'static str> {
+    let allowed = Duration::from_millis(100)..=Duration::from_secs(20);
+    let interval = duration(text).ok().filter(|it| allowed.contains(it));
+    interval.ok_or("expected a duration from 100ms to 20s")
+}
+
+#[derive(Debug, Args)]
+pub struct PromoteArguments {
+    #[command(flatten)]
+    pub(super) chosen: ChosenMirrors,
+    #[command(flatten)]
+    pub(super) source: SourceArguments,
+    /// How long to wait. After this time the command says why, and promotes nothing.
+    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "60s")]
+    pub(super) timeout: Duration,
+    /// How long the topics must have had no new record at the source.
+    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "5s")]
+    pub(super) idle: Duration,
+}
+
+#[derive(Debug, Args)]
+pub struct FailoverArguments {
+    #[command(flatten)]
+    pub(super) chosen: ChosenMirrors,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    pub(super) yes: bool,
+}
+
+#[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
+pub(super) struct ChosenMirrors {
+    /// The topics' names.
+    #[arg(value_name = "TOPIC", value_delimiter = ',')]
+    pub(super) topics: Vec<String>,
+    /// All mirrors.
+    #[arg(long)]
+    all: bool,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct SourceArguments {
+    /// The source's bootstrap servers, separated by commas: Kafka's, or Corelog's Kafka ports.
+    #[arg(long, value_name = "HOST:PORT")]
+    source: String,
+    /// A file of the source's connection settings, such as those of TLS and SASL, in the format of
+    /// --client-config.
+    #[arg(long, value_name = "FILE")]
+    source_config: Option<PathBuf>,
+}
+
+impl SourceArguments {
+    pub(super) fn open(&self) -> Result<Source, ConfigError> {
+        Source::new(&self.source, self.source_config.as_deref())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::args::parse_command;
+
+    #[test]
+    fn reserved_names_are_copied_only_if_a_pattern_spells_them() {
+        for (options, expected) in [
+            ("", "orders _schemas"),
+            ("--topic .*", "orders _schemas"),
+            ("--topic ^ord --topic ^__", "orders __heartbeat"),
+            ("--exclude ^_", "orders"),
+        ] {
+            let words = Vec::from_iter(options.split_whitespace().chain(["--source=a:1"]));
+            let arguments: RunArguments = parse_command(&words).expect("they are valid");
+            let mut topics = vec!["orders", "_schemas", "__heartbeat", STATE_TOPIC];
+            topics.retain(|it| arguments.selects(it));
+            assert_eq!(topics.join(" "), expected, "{options}");
+        }
+    }
+}

@@ -1,0 +1,257 @@
+//! `corelog mirror run`. Its tasks share one thread, and the table of [`Topic`]s:
+//!
+//! | task | job |
+//! |---|---|
+//! | [`discovery`] | copies ACLs, creates mirrors, and compares their partitions and settings |
+//! | [`positions`] | finds where a partition continues, at the start and after every error |
+//! | [`fetcher`], one for each broker of the source | copies batches |
+//! | `copy_groups` | copies committed offsets |
+//! | [`reports`] | writes the state topic |
+//! | [`monitor`] | prints progress and problems, and renders the metrics |
+//!
+//! No error ends a copier that has started.
+
+mod discovery;
+mod fetcher;
+mod metrics;
+mod monitor;
+mod partition;
+mod positions;
+mod progress;
+mod reports;
+mod topic;
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, HashSet};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context;
+use corelog_client::{Admin, BrokerId, TopicPartition};
+use futures_util::StreamExt;
+use futures_util::future::LocalBoxFuture;
+use futures_util::stream::FuturesUnordered;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::arguments::RunArguments;
+use super::groups::GroupCopy;
+use super::now;
+use super::offsets::SourceTopics;
+use super::preflight::Preflight;
+use super::problem::{Failure, Problem};
+use super::source::metadata::SourceMetadata;
+use super::source::{Source, SourceError};
+use super::state_topic::StateTopic;
+use crate::admin::connect;
+use crate::args::{Format, Global};
+use crate::interrupt::Interrupt;
+use crate::output;
+use crate::rate_limiter::RateLimiter;
+pub use metrics::MetricsPage;
+pub use monitor::print_event;
+use partition::Fault;
+use topic::{Topic, Topics};
+
+/// How long the source may be unreachable at the start.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
+const START_RETRY: Duration = Duration::from_millis(500);
+const LAST_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Bounds the size of a report.
+const MAX_MOVED_GROUPS: usize = 100;
+
+struct Copier<'a> {
+    arguments: &'a RunArguments,
+    format: Format,
+    source: Source,
+    source_cluster_id: String,
+    admin: Admin,
+    state: StateTopic,
+    limiter: Option<RateLimiter>,
+
+    topics: RefCell<Topics>,
+    /// The chosen topics that have no mirror.
+    refusals: RefCell<BTreeMap<String, Problem>>,
+    discovery_failure: RefCell<Option<Failure>>,
+    groups_failure: RefCell<Option<Failure>>,
+    reports_failure: RefCell<Option<Failure>>,
+
+    /// The source's brokers that have a fetcher.
+    fetchers: RefCell<HashSet<BrokerId>>,
+    /// Grows whenever a partition must join or leave a fetch session.
+    generation: Cell<u64>,
+    fetchers_due: Notify,
+    positions_due: Notify,
+    reports_due: Notify,
+
+    /// The fetch responses with something to append.
+    responses: Cell<u64>,
+}
+
+pub fn run<'a>(
+    arguments: &'a RunArguments,
+    global: &'a Global,
+    page: &'a MetricsPage,
+) -> LocalBoxFuture<'a, anyhow::Result<ExitCode>> {
+    Box::pin(async move {
+        let source = arguments.source.open()?;
+        let admin = connect(global).await?;
+        let metadata = first_metadata(&source)
+            .await
+            .context("cannot read the source")?;
+        let check = Preflight::run(&source, &admin, arguments, &metadata).await?;
+        if arguments.dry_run {
+            let printed = output::print(global.format, &check, |out| check.write(out));
+            return output::finish(
+                printed,
+                ExitCode::from(u8::from(!check.problems.is_empty())),
+            );
+        }
+        match global.format {
+            Format::Text => check.write(&mut output::stdout())?,
+            Format::Json => print_event(
+                Format::Json,
+                "check",
+                "checked the topics",
+                serde_json::to_value(&check)?,
+            ),
+        }
+        drop(metadata.topics);
+
+        let state = StateTopic::connect(&admin, global).await?;
+        state.refresh().await?;
+        let copier = Copier {
+            arguments,
+            format: global.format,
+            source,
+            source_cluster_id: metadata.cluster_id,
+            admin,
+            state,
+            limiter: arguments.rate.map(RateLimiter::new),
+            topics: RefCell::default(),
+            refusals: RefCell::default(),
+            discovery_failure: RefCell::default(),
+            groups_failure: RefCell::default(),
+            reports_failure: RefCell::default(),
+            fetchers: RefCell::default(),
+            generation: Cell::default(),
+            fetchers_due: Notify::new(),
+            positions_due: Notify::new(),
+            reports_due: Notify::new(),
+            responses: Cell::default(),
+        };
+        copier.run_until(Interrupt::listen()?, page).await;
+        copier.refusals.take();
+        drop(
+            timeout(
+                LAST_REPORT_TIMEOUT,
+                copier.state.write(copier.changed_reports()),
+            )
+            .await,
+        );
+        Ok(ExitCode::SUCCESS)
+    })
+}
+
+async fn first_metadata(source: &Source) -> Result<SourceMetadata, SourceError> {
+    let deadline = Instant::now() + START_TIMEOUT;
+    loop {
+        match source.metadata(None).await {
+            Err(error) if error.is_retriable() && Instant::now() < deadline => {
+                sleep(START_RETRY).await
+            }
+            result => return result,
+        }
+    }
+}
+
+impl Copier<'_> {
+    async fn run_until(&self, mut interrupt: Interrupt, page: &MetricsPage) {
+        let tasks: [LocalBoxFuture<'_, ()>; 5] = [
+            Box::pin(discovery::run(self)),
+            Box::pin(positions::run(self)),
+            Box::pin(self.copy_groups()),
+            Box::pin(reports::run(self)),
+            Box::pin(monitor::run(self, page)),
+        ];
+        let mut tasks = FuturesUnordered::from_iter(tasks);
+        loop {
+            tokio::select! {
+                _ = tasks.next() => {}
+                () = self.fetchers_due.notified() => {
+                    for broker in self.topics.borrow().leaders() {
+                        if self.fetchers.borrow_mut().insert(broker) {
+                            tasks.push(Box::pin(fetcher::run(self, broker)));
+                        }
+                    }
+                }
+                () = interrupt.came() => return,
+            }
+        }
+    }
+
+    /// Tells the tasks that partitions were added, removed, suspended or resumed.
+    fn partitions_changed(&self) {
+        self.generation.set(self.generation.get() + 1);
+        self.fetchers_due.notify_one();
+        self.positions_due.notify_one();
+    }
+
+    fn fail(&self, topic: &mut Topic, partition: &TopicPartition, fault: Fault) {
+        match fault {
+            Fault::Retry(error) => topic
+                .partition(partition)
+                .suspend(error, now(), Instant::now()),
+            Fault::Stop(stop) => {
+                topic
+                    .stop
+                    .get_or_insert((stop.problem(partition.partition), stop.is_permanent()));
+                self.reports_due.notify_one();
+            }
+        }
+        self.partitions_changed();
+    }
+
+    /// The failures that belong to no single topic.
+    fn shared_failures(&self) -> impl Iterator<Item = Failure> {
+        let failures = [
+            &self.discovery_failure,
+            &self.groups_failure,
+            &self.reports_failure,
+        ];
+        failures.into_iter().filter_map(|it| it.borrow().clone())
+    }
+
+    async fn source_topics(&self, names: Option<&[&str]>) -> anyhow::Result<SourceTopics> {
+        let metadata = Box::pin(self.source.metadata(names)).await;
+        metadata
+            .map(SourceTopics::new)
+            .context("cannot read the source")
+    }
+
+    async fn copy_groups(&self) {
+        loop {
+            sleep(self.arguments.interval).await;
+            let listed = self.source.groups().await;
+            let mirrors = self.topics.borrow().copied_ends();
+            let copy = GroupCopy {
+                source: &self.source,
+                admin: &self.admin,
+                mirrors,
+                require_stable: false,
+            };
+            let mut copied = copy.run(listed.groups).await;
+            let error = match listed.error {
+                Some(error) => Some(format!("cannot list the source's groups: {error}")),
+                None => copied.failed.first().map(|it| output::chain(&it.1)),
+            };
+            for (name, topic) in &mut self.topics.borrow_mut().by_name {
+                if let Some(moved) = copied.moved.remove(name).or(error.is_none().then(Vec::new)) {
+                    topic.moved_groups = moved;
+                    topic.moved_groups.truncate(MAX_MOVED_GROUPS);
+                }
+            }
+            Failure::update(&mut self.groups_failure.borrow_mut(), error, now());
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! `corelog mirror promote` and `failover`, which make mirrors writable.
+//!
+//! A topic's promotion is one metadata record. What precedes and follows it can be repeated, so an
+//! interrupted command is completed by running it again.
+
+mod readiness;
+
+use std::collections::HashMap;
+use std::io;
+use std::process::ExitCode;
+
+use anyhow::{Context, anyhow, bail};
+use corelog_client::{
+    Admin, Mirror, Offset, PartitionIndex, ProducerDescription, ProducerId, TopicPartition,
+};
+use futures_util::future::LocalBoxFuture;
+use serde::Serialize;
+
+use super::arguments::{ChosenMirrors, FailoverArguments, PromoteArguments};
+use super::partitions_of;
+use super::status::{Status, describe_moved, require_mirror};
+use super::watch::Snapshot;
+use crate::admin::connect;
+use crate::args::{Format, Global, UsageError};
+use crate::confirmation;
+use crate::output::{self, TextWriter};
+
+/// What happened to one topic.
+#[derive(Default, Serialize)]
+struct Outcome {
+    topic: String,
+    promoted: bool,
+    already_promoted: bool,
+    /// The last known number of offsets that the topic lacks.
+    lag: Option<u64>,
+    moved_groups: Vec<String>,
+    aborted_transactions: Vec<AbortedTransaction>,
+    error: Option<String>,
+}
+
+#[derive(Serialize)]
+struct AbortedTransaction {
+    partition: PartitionIndex,
+    producer_id: ProducerId,
+    first_offset: Offset,
+}
+
+pub fn promote<'a>(
+    arguments: &'a PromoteArguments,
+    global: &'a Global,
+) -> LocalBoxFuture<'a, anyhow::Result<ExitCode>> {
+    Box::pin(async move {
+        if arguments.timeout <= arguments.idle {
+            bail!(UsageError(format!(
+                "--timeout must be longer than --idle, which is {:?}",
+                arguments.idle
+            )));
+        }
+        let source = arguments.source.open()?;
+        let admin = connect(global).await?;
+        let snapshot = choose(&admin, &arguments.chosen).await?;
+        let ready = readiness::wait(&source, &admin, &snapshot, arguments, global.format).await;
+        let mut moved = ready.context("nothing was promoted")?;
+        let mut outcomes = make_writable(&admin, &snapshot).await?;
+        for it in outcomes.iter_mut().filter(|it| !it.already_promoted) {
+            it.lag = Some(0);
+            it.moved_groups = moved.remove(it.topic.as_str()).unwrap_or_default();
+        }
+        print(&outcomes, global.format)
+    })
+}
+
+pub fn fail_over<'a>(
+    arguments: &'a FailoverArguments,
+    global: &'a Global,
+) -> LocalBoxFuture<'a, anyhow::Result<ExitCode>> {
+    Box::pin(async move {
+        let admin = connect(global).await?;
+        let snapshot = choose(&admin, &arguments.chosen).await?;
+        let status = Status::of(&admin, &snapshot).await;
+        if !arguments.yes
+            && snapshot
+                .mirrors
+                .iter()
+                .any(|it| it.promoted_epoch.is_none())
+        {
+            status.write(&mut output::stderr())?;
+            output::print_stderr(
+                "These topics will become writable, and will never get the records that they lack. \
+                 LAG omits those that the source got after it was last reached.",
+            );
+            confirmation::ask()?;
+        }
+        let mut outcomes = make_writable(&admin, &snapshot).await?;
+        for (outcome, row) in outcomes.iter_mut().zip(&status.mirrors) {
+            outcome.lag = row.lag;
+        }
+        print(&outcomes, global.format)
+    })
+}
+
+async fn choose(admin: &Admin, chosen: &ChosenMirrors) -> anyhow::Result<Snapshot> {
+    let mut snapshot = Snapshot::take(admin, None).await?;
+    snapshot.narrow(&chosen.topics);
+    chosen
+        .topics
+        .iter()
+        .try_for_each(|it| require_mirror(&snapshot, it))?;
+    if snapshot.mirrors.is_empty() {
+        bail!("this cluster has no mirrors: --brokers must name the cluster that has the copy");
+    }
+    Ok(snapshot)
+}
+
+/// Returns an outcome for each mirror, in their order.
+fn make_writable<'a>(
+    admin: &'a Admin,
+    snapshot: &'a Snapshot,
+) -> LocalBoxFuture<'a, anyhow::Result<Vec<Outcome>>> {
+    const REPEAT: &str = "the promotion may be incomplete, so run the command again";
+    Box::pin(async move {
+        let mirrors = &snapshot.mirrors;
+        let ids = Vec::from_iter(mirrors.iter().map(|it| it.id));
+        let results = admin.promote_mirrors(&ids).await.context(REPEAT)?;
+        let mut open = open_transactions(admin, mirrors).await.context(REPEAT)?;
+        let mut outcomes = Vec::new();
+        for (mirror, result) in mirrors.iter().zip(results) {
+            let mut outcome = Outcome {
+                topic: mirror.name.clone(),
+                promoted: result.is_ok(),
+                already_promoted: mirror.promoted_epoch.is_some(),
+                error: result.as_ref().err().map(ToString::to_string),
+                ..Outcome::default()
+            };
+            for partition in partitions_of(mirror).filter(|_| result.is_ok()) {
+                let open = open
+                    .remove(&partition)
+                    .expect("each partition has a result");
+                if let Err(error) = outcome.abort(admin, &partition, open).await {
+                    outcome.error = Some(format!(
+                        "a copied transaction may still be open, so run the command again: {error:#}"
+                    ));
+                }
+            }
+            outcomes.push(outcome);
+        }
+        Ok(outcomes)
+    })
+}
+
+type OpenTransactions = anyhow::Result<Vec<ProducerDescription>>;
+
+/// The transactions that began in the copied records. No coordinator of this cluster knows them.
+async fn open_transactions(
+    admin: &Admin,
+    mirrors: &[Mirror],
+) -> anyhow::Result<HashMap<TopicPartition, OpenTransactions>> {
+    let partitions = Vec::from_iter(mirrors.iter().flat_map(partitions_of));
+    let ends = admin.mirror_ends(&partitions).await;
+    let described = admin.describe_producers(&partitions).await?.into_iter();
+    let open = described.map(|(partition, producers)| {
+        let open = match (producers, &ends[&partition]) {
+            (Ok(mut producers), Ok(end)) => {
+                producers.retain(|it| it.open_since.is_some_and(|first| first < *end));
+                Ok(producers)
+            }
+            (Err(error), _) => Err(error.into()),
+            (_, Err(error)) => Err(anyhow!("{error}")),
+        };
+        (partition, open)
+    });
+    Ok(open.collect())
+}
+
+impl Outcome {
+    async fn abort(
+        &mut self,
+        admin: &Admin,
+        partition: &TopicPartition,
+        open: OpenTransactions,
+    ) -> anyhow::Result<()> {
+        for producer in open? {
+            admin.abort_transaction(partition, &producer).await?;
+            self.aborted_transactions.push(AbortedTransaction {
+                partition: partition.partition,
+                producer_id: producer.producer_id,
+                first_offset: producer.open_since.unwrap_or_default(),
+            });
+        }
+        Ok(())
+    }
+
+    fn write(&self, out: &mut TextWriter) -> io::Result<()> {
+        let topic = &self.topic;
+        match self.lag {
+            _ if !self.promoted => writeln!(out, "{topic} was not promoted")?,
+            _ if self.already_promoted => writeln!(out, "{topic} was promoted already")?,
+            Some(lag) => writeln!(out, "promoted {topic}; its last known lag is {lag}")?,
+            None => writeln!(out, "promoted {topic}; its lag is unknown")?,
+        }
+        for it in &self.aborted_transactions {
+            writeln!(
+                out,
+                "  aborted the transaction of producer {} from offset {} of partition {}; it may be \
+                 committed in other partitions",
+                it.producer_id, it.first_offset, it.partition
+            )?;
+        }
+        if !self.moved_groups.is_empty() {
+            writeln!(out, "  {}", describe_moved(&self.moved_groups))?;
+        }
+        Ok(())
+    }
+}
+
+fn print(outcomes: &[Outcome], format: Format) -> anyhow::Result<ExitCode> {
+    let printed = output::print(format, &outcomes, |out| {
+        outcomes.iter().try_for_each(|it| it.write(out))
+    });
+    let mut code = ExitCode::SUCCESS;
+    for Outcome { topic, error, .. } in outcomes {
+        if let Some(error) = error {
+            output::print_error(format, &anyhow!("{topic}: {error}"));
+            code = ExitCode::FAILURE;
+        }
+    }
+    output::finish(printed, code)
+}

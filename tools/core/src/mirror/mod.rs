@@ -1,0 +1,45 @@
+//! `corelog mirror`: copies another cluster's topics at their offsets, and makes the copies writable.
+//!
+//! The *source* is Kafka, or Corelog's Kafka port, and is only read. The *target* is the cluster of
+//! `--brokers`. The *copier* is the process of `mirror run`. It keeps no files: it continues at the
+//! mirrors' ends, and the rest of its state is a topic of the target, which the other commands read.
+
+mod acls;
+pub mod arguments;
+pub mod copier;
+pub mod cut_over;
+mod groups;
+mod offsets;
+mod preflight;
+mod problem;
+mod settings;
+mod source;
+mod state;
+mod state_topic;
+pub mod status;
+pub mod watch;
+
+use corelog_client::{Mirror, PartitionIndex, TopicPartition};
+
+pub(crate) use state_topic::STATE_TOPIC;
+
+/// Milliseconds since 1970.
+type Millis = i64;
+
+fn now() -> Millis {
+    corelog_client::Timestamp::now().get()
+}
+
+fn partitions_of(mirror: &Mirror) -> impl Iterator<Item = TopicPartition> + use<> {
+    let name = std::sync::Arc::<str>::from(mirror.name.as_str());
+    (0..mirror.partitions).map(move |it| TopicPartition::new(name.clone(), PartitionIndex::new(it)))
+}
+
+/// For example `a, b, c and 7 more`.
+fn some_of(names: &[impl AsRef<str>]) -> String {
+    let shown = Vec::from_iter(names.iter().take(3).map(AsRef::as_ref));
+    match names.len() - shown.len() {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
+}

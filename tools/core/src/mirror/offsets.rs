@@ -1,0 +1,118 @@
+//! Asks both clusters for the offsets of many partitions.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use corelog_client::{Admin, BrokerId, Mirror, Offset, OffsetQuery, TopicId, TopicPartition};
+use futures_util::future::{LocalBoxFuture, join_all};
+
+use super::partitions_of;
+use super::source::Source;
+use super::source::metadata::{SourceMetadata, SourcePartition, SourceTopic};
+use super::source::topics::OffsetSpec;
+
+/// A silent broker delays the partitions of the others by this much.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Has an entry for each partition that was asked for.
+pub(super) type Offsets = HashMap<TopicPartition, Result<Offset, String>>;
+
+/// The source's topics by name.
+pub(super) struct SourceTopics(pub(super) HashMap<Arc<str>, SourceTopic>);
+
+impl SourceTopics {
+    pub(super) fn new(metadata: SourceMetadata) -> Self {
+        Self(
+            metadata
+                .topics
+                .into_iter()
+                .map(|it| (Arc::clone(&it.name), it))
+                .collect(),
+        )
+    }
+
+    pub(super) fn id(&self, name: &str) -> Option<TopicId> {
+        self.0.get(name)?.id
+    }
+
+    pub(super) fn partition(&self, partition: &TopicPartition) -> Option<&SourcePartition> {
+        self.0
+            .get(&partition.topic)?
+            .partitions
+            .get(partition.partition.get() as usize)
+    }
+
+    pub(super) fn offsets<'a>(
+        &self,
+        source: &'a Source,
+        partitions: &[TopicPartition],
+        spec: OffsetSpec,
+    ) -> LocalBoxFuture<'a, Offsets> {
+        let mut offsets = Offsets::with_capacity(partitions.len());
+        let mut by_leader: HashMap<BrokerId, Vec<TopicPartition>> = HashMap::new();
+        for partition in partitions.iter().cloned() {
+            match self.partition(&partition).and_then(|it| it.leader) {
+                Some(leader) => by_leader.entry(leader).or_default().push(partition),
+                None => {
+                    let error = match self.0.get(&partition.topic).and_then(|it| it.error) {
+                        Some(code) => format!("the source does not describe the topic: {code}"),
+                        None => "a partition has no leader at the source".to_owned(),
+                    };
+                    offsets.insert(partition, Err(error));
+                }
+            }
+        }
+        let asking = by_leader.into_iter().map(move |(leader, led)| async move {
+            let listed = match tokio::time::timeout(
+                LEADER_TIMEOUT,
+                source.offsets(leader, &led, spec),
+            )
+            .await
+            {
+                Ok(Ok(listed)) => listed
+                    .into_iter()
+                    .map(|it| it.map_err(|it| it.to_string()))
+                    .collect(),
+                Ok(Err(error)) => vec![Err(error.to_string()); led.len()],
+                Err(_) => {
+                    vec![Err(format!("broker {leader} of the source does not answer")); led.len()]
+                }
+            };
+            led.into_iter().zip(listed)
+        });
+        Box::pin(async move {
+            offsets.extend(join_all(asking).await.into_iter().flatten());
+            offsets
+        })
+    }
+}
+
+/// Where the copied and committed records of each partition end.
+pub(super) fn copied_ends<'a>(admin: &'a Admin, mirrors: &[Mirror]) -> LocalBoxFuture<'a, Offsets> {
+    let (mut read_only, mut promoted) = (Vec::new(), Vec::new());
+    for mirror in mirrors {
+        match mirror.promoted_epoch {
+            None => read_only.extend(partitions_of(mirror).map(|it| (it, OffsetQuery::Latest))),
+            Some(_) => promoted.extend(partitions_of(mirror)),
+        }
+    }
+    Box::pin(async move {
+        let mut ends = Offsets::new();
+        for (partition, listed) in admin.list_offsets_each(&read_only).await {
+            let end = listed.map(|it| it.map(|it| it.offset).unwrap_or_default());
+            ends.insert(partition, end.map_err(|it| it.to_string()));
+        }
+        for (partition, end) in admin.mirror_ends(&promoted).await {
+            ends.insert(partition, end.map_err(|it| it.to_string()));
+        }
+        ends
+    })
+}
+
+/// The offsets of all of a mirror's partitions, by index.
+pub(super) fn of_mirror(offsets: &Offsets, mirror: &Mirror) -> Result<Vec<Offset>, String> {
+    partitions_of(mirror)
+        .map(|it| offsets[&it].clone())
+        .collect()
+}

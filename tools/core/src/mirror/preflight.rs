@@ -1,0 +1,293 @@
+//! The check before copying: says what will not fit in the target, or has no equal there.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::io;
+
+use anyhow::{Context, bail};
+use corelog_client::{Admin, AdminError, ConfigResource, ErrorCode, Mirror, NewMirror};
+use corelog_config::REMOTE_STORAGE;
+use indicatif::HumanBytes;
+use serde::Serialize;
+
+use super::acls::{Acls, not_copied};
+use super::arguments::{RunArguments, Security};
+use super::problem::Problem;
+use super::settings::{TOPICS_PER_REQUEST, TopicSettings};
+use super::some_of;
+use super::source::Source;
+use super::source::metadata::{SourceMetadata, SourceTopic};
+use crate::output::TextWriter;
+
+const REQUEST_LIMIT: &str = "socket.request.max.bytes";
+const REPLICATION_FACTOR: &str = "default.replication.factor";
+
+#[derive(Default, Serialize)]
+pub(super) struct Preflight {
+    source_cluster_id: String,
+    topics: usize,
+    partitions: usize,
+    /// Of all replicas of the mirrors that are not tiered, less what they hold already.
+    needed_bytes: Option<u64>,
+    free_bytes: Option<u64>,
+    pub(super) problems: Vec<String>,
+    notes: Vec<String>,
+}
+
+/// The topics to which each remark applies.
+type Remarks<'a> = BTreeMap<String, Vec<&'a str>>;
+
+struct Check<'a> {
+    source: &'a Source,
+    admin: &'a Admin,
+    arguments: &'a RunArguments,
+    result: Preflight,
+}
+
+impl Preflight {
+    /// Changes nothing. Fails if the source is evidently the wrong cluster.
+    pub(super) async fn run(
+        source: &Source,
+        admin: &Admin,
+        arguments: &RunArguments,
+        metadata: &SourceMetadata,
+    ) -> anyhow::Result<Self> {
+        // Two clusters may have been given the same id, but their topics' ids differ.
+        if admin.describe_cluster().await?.cluster_id == metadata.cluster_id
+            && let Some(own) = admin.list_topics().await?.first()
+            && metadata.topics.iter().any(|it| it.id == Some(own.id))
+        {
+            bail!(
+                "a cluster cannot mirror itself: --source names the cluster to copy, and --brokers the one that gets the copy"
+            );
+        }
+        let mirrors = admin.mirrors().await?;
+        check_source(&mirrors, &metadata.cluster_id, arguments)?;
+
+        let promoted = mirrors.iter().filter(|it| {
+            it.promoted_epoch.is_some() && it.source_cluster_id == metadata.cluster_id
+        });
+        let promoted: HashSet<&str> = promoted.map(|it| it.name.as_str()).collect();
+        let topics = metadata
+            .topics
+            .iter()
+            .filter(|it| !it.is_internal && it.error.is_none());
+        let topics = Vec::from_iter(
+            topics.filter(|it| arguments.selects(&it.name) && !promoted.contains(&*it.name)),
+        );
+        let result = Self {
+            source_cluster_id: metadata.cluster_id.clone(),
+            topics: topics.len(),
+            partitions: topics.iter().map(|it| it.partitions.len()).sum(),
+            ..Self::default()
+        };
+        let mut check = Check {
+            source,
+            admin,
+            arguments,
+            result,
+        };
+        if topics.is_empty() && promoted.is_empty() {
+            let problem = "the source has no topic to copy; check --topic, and the rights of the source's user";
+            check.result.problems.push(problem.to_owned());
+        }
+        check.acls().await;
+        if let Err(error) = check.topics(&topics).await {
+            check
+                .result
+                .problems
+                .push(format!("the check is incomplete: {error:#}"));
+        }
+        Ok(check.result)
+    }
+
+    pub(super) fn write(&self, out: &mut TextWriter) -> io::Result<()> {
+        let (cluster, topics, partitions) = (&self.source_cluster_id, self.topics, self.partitions);
+        writeln!(
+            out,
+            "source: cluster {cluster}; topics: {topics}; partitions: {partitions}"
+        )?;
+        if let (Some(needed), Some(free)) = (self.needed_bytes, self.free_bytes) {
+            writeln!(
+                out,
+                "disk space: {} needed, {} free",
+                HumanBytes(needed),
+                HumanBytes(free)
+            )?;
+        }
+        self.notes
+            .iter()
+            .try_for_each(|it| writeln!(out, "note: {it}"))?;
+        self.problems
+            .iter()
+            .try_for_each(|it| writeln!(out, "problem: {it}"))
+    }
+}
+
+/// A mistyped address must not bring a stranger's topics and ACLs.
+fn check_source(
+    mirrors: &[Mirror],
+    cluster_id: &str,
+    arguments: &RunArguments,
+) -> anyhow::Result<()> {
+    if mirrors.iter().all(|it| it.source_cluster_id != cluster_id)
+        && let Some(other) = mirrors
+            .iter()
+            .find(|it| it.promoted_epoch.is_none() && arguments.selects(&it.name))
+    {
+        let problem = Problem::other_cluster(&other.source_cluster_id, cluster_id);
+        bail!(
+            "mirror {}: {problem}, or choose the topics of a second source with --topic",
+            other.name
+        );
+    }
+    Ok(())
+}
+
+impl Check<'_> {
+    async fn acls(&mut self) {
+        let security = self.arguments.security;
+        match Acls::list(self.source, self.admin, security)
+            .await
+            .map(|it| it?.weakness)
+        {
+            Ok(None) => {}
+            Ok(Some(weakness)) if security == Security::Partial => {
+                self.result.notes.push(weakness.what)
+            }
+            Ok(Some(weakness)) => self.result.problems.push(weakness.to_string()),
+            Err(error) => self.result.problems.push(not_copied(&error).to_string()),
+        }
+    }
+
+    async fn topics(&mut self, topics: &[&SourceTopic]) -> anyhow::Result<()> {
+        let (request_limit, replicas) = self.target_limits().await?;
+        let (mut notes, mut problems) = (Remarks::new(), Remarks::new());
+        let mut on_disk = HashMap::new();
+        for some in topics.chunks(TOPICS_PER_REQUEST) {
+            let names = Vec::from_iter(some.iter().map(|it| &*it.name));
+            let mut planned = Vec::new();
+            for (topic, described) in some.iter().zip(self.source.topic_settings(&names).await?) {
+                let mut settings = match described {
+                    Ok(described) => TopicSettings::new(&described),
+                    Err(error) => {
+                        problems
+                            .entry(error.to_string())
+                            .or_default()
+                            .push(&topic.name);
+                        continue;
+                    }
+                };
+                let batch = settings.config.max_message_bytes.get();
+                if batch > request_limit {
+                    settings.notes.push(format!(
+                        "max.message.bytes is {batch}, but a batch above {request_limit} bytes would stop the mirror; \
+                         raise {REQUEST_LIMIT} of this cluster's brokers"
+                    ));
+                }
+                match settings.new_mirror(&self.result.source_cluster_id, topic, self.arguments) {
+                    Ok(mirror) => planned.push((&*topic.name, mirror)),
+                    Err(problem) => problems
+                        .entry(problem.to_string())
+                        .or_default()
+                        .push(&topic.name),
+                }
+                for note in settings.notes {
+                    notes.entry(note).or_default().push(&topic.name);
+                }
+            }
+            let (names, planned): (Vec<&str>, Vec<NewMirror>) = planned.into_iter().unzip();
+            let validated = self.admin.create_mirrors(&planned, true).await?;
+            for ((name, mirror), validated) in names.into_iter().zip(&planned).zip(validated) {
+                let mut configs = mirror.topic.configs.iter();
+                if let Err(error) = validated {
+                    problems
+                        .entry(not_created(&error).to_string())
+                        .or_default()
+                        .push(name);
+                } else if !configs.any(|it| it.0 == REMOTE_STORAGE && it.1 == "true") {
+                    on_disk.insert(name, replicas);
+                }
+            }
+        }
+        let line =
+            |(remark, topics): (String, Vec<&str>)| format!("{}: {remark}", some_of(&topics));
+        self.result.notes.extend(notes.into_iter().map(line));
+        self.result.problems.extend(problems.into_iter().map(line));
+        self.disk_space(on_disk)
+            .await
+            .context("the disk space is unknown")
+    }
+
+    /// The largest request, and the number of a new mirror's replicas.
+    async fn target_limits(&self) -> anyhow::Result<(u64, u64)> {
+        let brokers = self.admin.describe_cluster().await?.brokers;
+        let resources = brokers.iter().map(|it| ConfigResource {
+            keys: Some(vec![
+                REQUEST_LIMIT.to_owned(),
+                REPLICATION_FACTOR.to_owned(),
+            ]),
+            ..ConfigResource::broker(it.id)
+        });
+        let mut settings = Vec::new();
+        for described in self
+            .admin
+            .describe_configs(&Vec::from_iter(resources))
+            .await?
+        {
+            settings.extend(described?);
+        }
+        let lowest = |name| {
+            let values = settings.iter().filter(|it| it.name == name);
+            let lowest = values.filter_map(|it| it.value.parse::<u64>().ok()).min();
+            lowest.with_context(|| format!("no broker describes {name}"))
+        };
+        let replicas = match self.arguments.replication_factor {
+            Some(given) => given.unsigned_abs().into(),
+            None => lowest(REPLICATION_FACTOR)?.min(brokers.len() as u64),
+        };
+        Ok((lowest(REQUEST_LIMIT)?, replicas))
+    }
+
+    /// `replicas` has the number of replicas of each topic, if it were created now.
+    async fn disk_space(&mut self, mut replicas: HashMap<&str, u64>) -> anyhow::Result<()> {
+        let target = self.admin.describe_replica_logs(None).await?;
+        let mut held = 0;
+        for topic in &target.topics {
+            if let Some(count) = replicas.get_mut(topic.name.as_str()) {
+                for partition in &topic.partitions {
+                    *count = partition.replicas.len() as u64;
+                    held += partition.logs.iter().map(|it| it.size_bytes).sum::<u64>();
+                }
+            }
+        }
+        let sizes = self.source.log_sizes().await?.into_iter();
+        let sizes =
+            sizes.filter_map(|(it, bytes)| Some(bytes.saturating_mul(*replicas.get(&*it.topic)?)));
+        let needed = sizes.fold(0, u64::saturating_add).saturating_sub(held);
+        let free = target.disks.values().map(|it| it.free_bytes).sum();
+        (self.result.needed_bytes, self.result.free_bytes) = (Some(needed), Some(free));
+        if needed > free {
+            self.result.problems.push(format!(
+                "the disks lack {}, so copying will fill them; add disk space, choose fewer topics with \
+                 --topic, or tier the mirrors with --config {REMOTE_STORAGE}=true",
+                HumanBytes(needed - free)
+            ));
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn not_created(error: &AdminError) -> Problem {
+    const RETRIED: &str = "correct that, or leave the topic out with --exclude";
+    match error {
+        AdminError::Topic {
+            code: ErrorCode::TopicAlreadyExists,
+            ..
+        } => Problem::new(
+            "this cluster has another topic of that name".to_owned(),
+            "leave the topic out with --exclude, or delete it here if its records are not needed",
+        ),
+        AdminError::Topic { message, .. } => Problem::new(message.clone(), RETRIED),
+        other => Problem::new(other.to_string(), RETRIED),
+    }
+}

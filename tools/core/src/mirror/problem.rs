@@ -1,0 +1,120 @@
+//! Why a topic is not copied, and what the operator can do.
+
+use std::fmt;
+
+use corelog_client::{ErrorCode, Mirror, Offset, PartitionIndex};
+use serde::{Deserialize, Serialize};
+
+use super::Millis;
+use super::source::metadata::SourceTopic;
+
+const COPY_ANEW: &str = "keep the mirror's records with `corelog mirror failover`, or delete the \
+    mirror to copy the topic anew";
+
+/// Something that retries do not cure.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Problem {
+    pub(super) what: String,
+    pub(super) remedy: String,
+}
+
+impl Problem {
+    pub(super) fn new(what: String, remedy: &str) -> Self {
+        let remedy = remedy.to_owned();
+        Self { what, remedy }
+    }
+
+    pub(super) fn other_cluster(expected: &str, found: &str) -> Self {
+        Self::new(
+            format!("its source is cluster {expected}, but cluster {found} answers"),
+            "give --source an address of the mirror's source",
+        )
+    }
+
+    /// Why `topic` is no longer what `mirror` copies.
+    pub(super) fn of_source_topic(mirror: &Mirror, topic: &SourceTopic) -> Option<Self> {
+        let what = match (topic.error, topic.id) {
+            (Some(ErrorCode::UnknownTopicOrPartition), _) => "the topic was deleted at the source",
+            (_, Some(id)) if id != mirror.source_topic_id => {
+                "the topic was deleted and created again at the source"
+            }
+            _ => return None,
+        };
+        Some(Self::new(what.to_owned(), COPY_ANEW))
+    }
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}; {}", self.what, self.remedy)
+    }
+}
+
+/// What is wrong with a partition's records. It stops the whole topic.
+#[derive(Debug, PartialEq)]
+pub(super) enum Stop {
+    /// The mirror has records from this offset on that the source lacks.
+    Diverged(Offset),
+    Compacted(Offset),
+    Corrupt(Offset, String),
+    TooLarge(Offset, String),
+    OldFormat(Offset),
+}
+
+impl Stop {
+    /// Whether a restarted copier must not try again, because the source may no longer show the cause.
+    pub(super) fn is_permanent(&self) -> bool {
+        matches!(self, Self::Diverged(_) | Self::Compacted(_))
+    }
+
+    pub(super) fn problem(&self, index: PartitionIndex) -> Problem {
+        let (what, remedy) = match self {
+            Self::Diverged(offset) => (
+                format!("the source lost the records of partition {index} from offset {offset} on"),
+                COPY_ANEW,
+            ),
+            Self::Compacted(offset) => (
+                format!(
+                    "the source compacted partition {index} at offset {offset} while the copier was \
+                     behind for longer than delete.retention.ms, so a tombstone or marker may be gone"
+                ),
+                "raise `delete.retention.ms` at the source, then delete the mirror to copy the \
+                 topic anew",
+            ),
+            Self::Corrupt(offset, cause) => (
+                format!("the batch at offset {offset} of partition {index} is corrupt: {cause}"),
+                "let an intact replica lead the partition at the source, then restart `corelog \
+                 mirror run`",
+            ),
+            Self::TooLarge(offset, cause) => (
+                format!("the batch at offset {offset} of partition {index} is too large: {cause}"),
+                "raise `socket.request.max.bytes` and `shard.memory.bytes` of this cluster's \
+                 brokers, then restart `corelog mirror run`",
+            ),
+            Self::OldFormat(offset) => (
+                format!(
+                    "partition {index} has a message format from before Kafka 0.11 at offset {offset}"
+                ),
+                "restart `corelog mirror run` once those records have expired, or move this topic \
+                 with MirrorMaker",
+            ),
+        };
+        Problem::new(what, remedy)
+    }
+}
+
+/// The latest error of something that is being retried.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Failure {
+    /// When the first attempt failed.
+    pub(super) since: Millis,
+    pub(super) message: String,
+}
+
+impl Failure {
+    /// Records an attempt's error, or its success.
+    pub(super) fn update(failure: &mut Option<Self>, error: Option<String>, now: Millis) {
+        let since = failure.as_ref().map_or(now, |it| it.since);
+        *failure = error.map(|message| Self { since, message });
+    }
+}

@@ -1,0 +1,133 @@
+//! Fetches raw batches from one broker of the source, as a consumer at `read_uncommitted` does.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use corelog_client::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
+use corelog_protocol::kafka::messages::{FetchRequest, FetchResponse};
+use corelog_protocol::kafka::{KafkaApi, Records};
+use tokio::time::Instant;
+
+use super::error::{check, error_of};
+use super::session_state::SessionState;
+use super::{Connection, Request, Source, SourceError};
+
+/// A fetch session with a connection of its own. After an error or a cancelled fetch, the next
+/// fetch opens both anew.
+pub(crate) struct FetchSession {
+    broker: BrokerId,
+    connection: Option<Connection>,
+    state: SessionState,
+    /// The broker reads no request until then, because of a quota (KIP-219).
+    throttled_until: Option<Instant>,
+}
+
+/// Where a partition is fetched. It does not advance by itself.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) struct FetchPosition {
+    pub(crate) topic_id: Option<TopicId>,
+    pub(crate) offset: Offset,
+    pub(crate) current_leader_epoch: Option<LeaderEpoch>,
+    /// The source's epoch of the batch before `offset`.
+    pub(crate) last_fetched_epoch: Option<LeaderEpoch>,
+    pub(crate) max_bytes: i32,
+}
+
+pub(crate) struct FetchedPartition {
+    pub(crate) partition: TopicPartition,
+    pub(crate) error: Option<ErrorCode>,
+    pub(crate) high_watermark: Option<Offset>,
+    pub(crate) log_start_offset: Option<Offset>,
+    /// Where `last_fetched_epoch` ends at the source, if its log differs from what was fetched.
+    pub(crate) diverging_offset: Option<Offset>,
+    /// May begin before the position, and end inside a batch. It keeps the whole response in memory.
+    pub(crate) records: Bytes,
+}
+
+impl FetchSession {
+    pub(crate) fn new(broker: BrokerId) -> Self {
+        Self {
+            broker,
+            connection: None,
+            state: SessionState::default(),
+            throttled_until: None,
+        }
+    }
+
+    /// Adds a partition, or moves its position.
+    pub(crate) fn set(&mut self, partition: &TopicPartition, position: FetchPosition) {
+        self.state.set(partition, position);
+    }
+
+    pub(crate) fn forget(&mut self, partition: &TopicPartition) {
+        self.state.forget(partition);
+    }
+
+    /// Whether the last fetch named topics by id. A fetch by name does not notice a recreated topic.
+    pub(crate) fn by_id(&self) -> bool {
+        self.state.by_id()
+    }
+
+    /// Returns the partitions that have records, an error or other offsets than before. The first
+    /// batch is whole even if it exceeds the limits.
+    pub(crate) async fn fetch(
+        &mut self,
+        source: &Source,
+        max_bytes: i32,
+        max_wait: Duration,
+    ) -> Result<Vec<FetchedPartition>, SourceError> {
+        if let Some(until) = self.throttled_until {
+            tokio::time::sleep_until(until).await;
+        }
+        let mut connection = match self.connection.take() {
+            Some(connection) => connection,
+            None => {
+                self.state.restart();
+                source.connect(&source.address_of(self.broker)?).await?
+            }
+        };
+        let by_id = self.state.choose_naming(connection.fetches_by_id());
+        let max_wait = max_wait.min(source.connector.request_timeout() / 2);
+        let request = FetchRequest {
+            max_wait_ms: max_wait.as_millis().try_into().unwrap_or(i32::MAX),
+            min_bytes: 1,
+            max_bytes,
+            ..self.state.request()
+        };
+        let request = match by_id {
+            true => Request::FetchById(request),
+            false => Request::FetchByName(request),
+        };
+        let body = connection.call(&request).await?;
+        let response: FetchResponse<'_> = body.decode()?;
+        check(KafkaApi::Fetch, response.error_code)?;
+        self.connection = Some(connection);
+        self.state.acknowledge(response.session_id);
+        self.throttled_until = u64::try_from(response.throttle_time_ms)
+            .ok()
+            .filter(|it| *it > 0)
+            .map(|it| Instant::now() + Duration::from_millis(it));
+
+        let mut fetched = Vec::new();
+        for topic in &response.responses {
+            for data in &topic.partitions {
+                let Some(partition) = self.state.resolve(topic, data.partition_index) else {
+                    continue;
+                };
+                fetched.push(FetchedPartition {
+                    partition,
+                    error: error_of(data.error_code),
+                    high_watermark: Offset::from_sentinel(data.high_watermark),
+
+                    log_start_offset: Offset::from_sentinel(data.log_start_offset),
+                    diverging_offset: Offset::from_sentinel(data.diverging_epoch.end_offset),
+                    records: match data.records {
+                        Records::Here(records) => body.share(records),
+                        _ => Bytes::new(),
+                    },
+                });
+            }
+        }
+        Ok(fetched)
+    }
+}

@@ -1,0 +1,114 @@
+//! The source's groups and their committed offsets.
+
+use std::sync::Arc;
+
+use corelog_client::{
+    BrokerId, CommittedOffset, ErrorCode, KafkaResponse, LeaderEpoch, Offset, PartitionIndex,
+    TopicPartition,
+};
+use corelog_protocol::kafka::KafkaApi;
+use corelog_protocol::kafka::messages::{
+    ListGroupsResponse, OffsetFetchRequest, OffsetFetchResponse,
+};
+
+use super::error::check;
+use super::{Request, Source, SourceError};
+
+pub(crate) struct SourceGroups {
+    pub(crate) groups: Vec<SourceGroup>,
+    /// Why groups may be missing.
+    pub(crate) error: Option<SourceError>,
+}
+
+pub(crate) struct SourceGroup {
+    pub(crate) id: String,
+    coordinator: BrokerId,
+}
+
+/// A partition's committed offset, or why it is unknown.
+pub(crate) type GroupOffset = (TopicPartition, Result<CommittedOffset, SourceError>);
+
+impl Source {
+    /// Lists the groups of all brokers that answer, except share groups.
+    pub(crate) async fn groups(&self) -> SourceGroups {
+        let mut groups = Vec::new();
+        let mut error = self.check_coordinators().await.err();
+        for (broker, response) in self.call_all(&Request::ListGroups).await {
+            let added = response.and_then(|it| add_groups(broker, &it, &mut groups));
+            error = error.or(added.err());
+        }
+        SourceGroups { groups, error }
+    }
+
+    /// No broker lists the groups of an offline partition, and none reports an error for them.
+    async fn check_coordinators(&self) -> Result<(), SourceError> {
+        let metadata = self.metadata(Some(&["__consumer_offsets"])).await?;
+        let mut partitions = metadata.topics.iter().flat_map(|it| &it.partitions);
+        match partitions.all(|it| it.leader.is_some()) {
+            true => Ok(()),
+            false => Err(SourceError::Refused {
+                api: KafkaApi::ListGroups,
+                code: ErrorCode::CoordinatorNotAvailable,
+            }),
+        }
+    }
+
+    /// With `require_stable`, a partition has an error while a transaction is committing its offset.
+    pub(crate) async fn group_offsets(
+        &self,
+        group: &SourceGroup,
+        require_stable: bool,
+    ) -> Result<Vec<GroupOffset>, SourceError> {
+        let request = Request::OffsetFetch(OffsetFetchRequest {
+            group_id: &group.id,
+            topics: None,
+            require_stable,
+            ..Default::default()
+        });
+        let response = self
+            .call(&self.address_of(group.coordinator)?, &request)
+            .await?;
+        let response: OffsetFetchResponse<'_> = response.decode()?;
+        let mut offsets = Vec::new();
+        if response.error_code != ErrorCode::GroupIdNotFound.code() {
+            check(KafkaApi::OffsetFetch, response.error_code)?;
+        }
+        for topic in &response.topics {
+            let name: Arc<str> = topic.name.into();
+            for partition in &topic.partitions {
+                let index = PartitionIndex::from_sentinel(partition.partition_index)
+                    .ok_or(SourceError::Invalid("a negative partition"))?;
+                let committed = Offset::from_sentinel(partition.committed_offset).map(|offset| {
+                    CommittedOffset {
+                        offset,
+                        leader_epoch: LeaderEpoch::from_sentinel(partition.committed_leader_epoch),
+                        metadata: partition.metadata.unwrap_or_default().to_owned(),
+                    }
+                });
+                let checked = check(KafkaApi::OffsetFetch, partition.error_code);
+                if let Some(result) = checked.map(|()| committed).transpose() {
+                    offsets.push((TopicPartition::new(Arc::clone(&name), index), result));
+                }
+            }
+        }
+        Ok(offsets)
+    }
+}
+
+fn add_groups(
+    coordinator: BrokerId,
+    response: &KafkaResponse,
+    groups: &mut Vec<SourceGroup>,
+) -> Result<(), SourceError> {
+    let response: ListGroupsResponse<'_> = response.decode()?;
+    let listed = response
+        .groups
+        .iter()
+        .filter(|it| it.protocol_type != "share");
+    groups.extend(listed.map(|it| SourceGroup {
+        id: it.group_id.to_owned(),
+
+        coordinator,
+    }));
+    check(KafkaApi::ListGroups, response.error_code)
+}

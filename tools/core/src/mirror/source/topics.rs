@@ -1,0 +1,148 @@
+//! The offsets, settings and sizes of the source's topics.
+
+use std::collections::HashMap;
+
+use corelog_client::{BrokerId, ConfigSource, Offset, PartitionIndex, TopicPartition};
+use corelog_protocol::kafka::KafkaApi;
+use corelog_protocol::kafka::messages::describe_configs::{
+    DescribeConfigsResource, DescribeConfigsResourceResult,
+};
+use corelog_protocol::kafka::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
+use corelog_protocol::kafka::messages::{
+    DescribeConfigsRequest, DescribeConfigsResponse, DescribeLogDirsResponse, ListOffsetsRequest,
+    ListOffsetsResponse,
+};
+
+use super::error::check;
+use super::{Request, Source, SourceError};
+
+/// `ConfigResource.Type` of a topic.
+const TOPIC: i8 = 2;
+/// Values of `DescribeConfigsResponse.ConfigSource`.
+const TOPIC_CONFIG: i8 = 1;
+const DEFAULT_CONFIG: i8 = 5;
+
+#[derive(Clone, Copy)]
+pub(crate) enum OffsetSpec {
+    Earliest,
+    /// The high watermark.
+    Latest,
+    LastStable,
+}
+
+/// A setting in effect.
+pub(crate) struct SourceSetting {
+    pub(crate) name: String,
+    pub(crate) value: String,
+    /// Kafka also calls some values defaults that come from the broker's file.
+    pub(crate) source: ConfigSource,
+}
+
+impl Source {
+    /// Returns a result for each of `partitions`, in their order.
+    pub(crate) async fn offsets(
+        &self,
+        leader: BrokerId,
+        partitions: &[TopicPartition],
+        spec: OffsetSpec,
+    ) -> Result<Vec<Result<Offset, SourceError>>, SourceError> {
+        let (timestamp, isolation_level) = match spec {
+            OffsetSpec::Earliest => (-2, 0),
+            OffsetSpec::Latest => (-1, 0),
+            OffsetSpec::LastStable => (-1, 1),
+        };
+        let query = |it: &TopicPartition| ListOffsetsPartition {
+            partition_index: it.partition.get(),
+            timestamp,
+            ..Default::default()
+        };
+        let topics = partitions
+            .chunk_by(|a, b| a.topic == b.topic)
+            .map(|it| ListOffsetsTopic {
+                name: &it[0].topic,
+                partitions: it.iter().map(query).collect(),
+            });
+        let request = Request::ListOffsets(ListOffsetsRequest {
+            replica_id: -1,
+            isolation_level,
+            topics: topics.collect(),
+            ..Default::default()
+        });
+        let response = self.call(&self.address_of(leader)?, &request).await?;
+        let response: ListOffsetsResponse<'_> = response.decode()?;
+        let mut listed = HashMap::new();
+        for topic in &response.topics {
+            for partition in &topic.partitions {
+                listed.insert((topic.name, partition.partition_index), partition);
+            }
+        }
+        let offsets = partitions.iter().map(|it| {
+            let found = listed
+                .get(&(&*it.topic, it.partition.get()))
+                .ok_or(SourceError::Invalid("too few partitions"))?;
+            check(KafkaApi::ListOffsets, found.error_code)?;
+            Offset::from_sentinel(found.offset).ok_or(SourceError::Invalid("no offset"))
+        });
+        Ok(offsets.collect())
+    }
+
+    /// Returns a result for each of `topics`, in their order. A topic takes about 10 KiB, so ask for
+    /// a few hundred at a time.
+    pub(crate) async fn topic_settings(
+        &self,
+        topics: &[&str],
+    ) -> Result<Vec<Result<Vec<SourceSetting>, SourceError>>, SourceError> {
+        let resources = topics.iter().map(|name| DescribeConfigsResource {
+            resource_type: TOPIC,
+            resource_name: name,
+            configuration_keys: None,
+        });
+        let request = Request::DescribeConfigs(DescribeConfigsRequest {
+            resources: resources.collect(),
+            ..Default::default()
+        });
+        let response = self.call_any(&request).await?;
+        let response: DescribeConfigsResponse<'_> = response.decode()?;
+        let settings = topics.iter().map(|name| {
+            let found = response.results.iter().find(|it| it.resource_name == *name);
+            let found = found.ok_or(SourceError::Invalid("too few topics"))?;
+            check(KafkaApi::DescribeConfigs, found.error_code)?;
+            Ok(found.configs.iter().filter_map(setting_of).collect())
+        });
+        Ok(settings.collect())
+    }
+
+    /// The bytes of each partition's largest replica, without those in tiered storage.
+    pub(crate) async fn log_sizes(&self) -> Result<HashMap<TopicPartition, u64>, SourceError> {
+        let mut sizes = HashMap::new();
+        for (_, response) in self.call_all(&Request::DescribeLogDirs).await {
+            let response = response?;
+            let response: DescribeLogDirsResponse<'_> = response.decode()?;
+            for topic in response.results.iter().flat_map(|it| &it.topics) {
+                for replica in &topic.partitions {
+                    if let Some(index) = PartitionIndex::from_sentinel(replica.partition_index) {
+                        let size = sizes
+                            .entry(TopicPartition::new(topic.name, index))
+                            .or_insert(0);
+                        *size = u64::try_from(replica.partition_size)
+                            .unwrap_or(0)
+                            .max(*size);
+                    }
+                }
+            }
+        }
+        Ok(sizes)
+    }
+}
+
+fn setting_of(config: &DescribeConfigsResourceResult<'_>) -> Option<SourceSetting> {
+    Some(SourceSetting {
+        name: config.name.to_owned(),
+        value: config.value?.to_owned(),
+        source: match config.config_source {
+            TOPIC_CONFIG => ConfigSource::Topic,
+            DEFAULT_CONFIG => ConfigSource::Default,
+            _ => ConfigSource::Broker,
+        },
+    })
+}

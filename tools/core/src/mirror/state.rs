@@ -1,0 +1,290 @@
+//! The contents of the state topic, whose keys and values are JSON. No I/O.
+//!
+//! Several copiers may write at once. A fact that must last therefore has a key of its own, and is
+//! true whoever writes it. A mirror is named by its topic id, so a recreated one starts afresh.
+
+use std::collections::{BTreeMap, HashMap};
+
+use corelog_client::security::Acl;
+use corelog_client::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::Millis;
+use super::problem::{Failure, Problem};
+
+/// A copier that has not reported for this long is silent, and a failure this old is a problem.
+pub(super) const SILENCE_MS: Millis = 60_000;
+
+#[derive(Clone, Default)]
+pub(super) struct State {
+    /// The state topic's id, and the offset up to which it was read.
+    pub(super) position: (TopicId, Offset),
+    pub(super) mirrors: HashMap<TopicId, MirrorState>,
+    /// By the source's cluster id and the topic's name.
+    pub(super) refusals: BTreeMap<(String, String), Refusal>,
+    /// By the source's cluster id.
+    pub(super) acls: HashMap<String, HashMap<Acl, AclOrigin>>,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct MirrorState {
+    pub(super) report: Option<Report>,
+    pub(super) permanent_stop: Option<Problem>,
+    pub(super) skipped: BTreeMap<PartitionIndex, Skipped>,
+    epochs: BTreeMap<(PartitionIndex, Offset), SourceEpoch>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Key {
+    Report(TopicId),
+    Stop(TopicId),
+    Skipped(TopicId, PartitionIndex),
+    Epoch(TopicId, PartitionIndex, Offset),
+    Refusal(String, String),
+    Acl(String, Acl),
+}
+
+/// What a copier knows of one mirror.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Report {
+    pub(super) at: Millis,
+    /// When all partitions were last fetched.
+    pub(super) reached_at: Option<Millis>,
+    /// The mirror has all that the source had at this time.
+    pub(super) caught_up_at: Millis,
+    /// The sum of the source's high watermarks.
+    pub(super) source_end: Option<u64>,
+    /// The offsets that the source has and the mirror lacks.
+    pub(super) lag: Option<u64>,
+    pub(super) bytes_per_second: u64,
+    pub(super) seconds_left: Option<u64>,
+    /// Where each partition ended at the promotion. Retention makes the brokers forget that.
+    pub(super) promoted_ends: Option<Vec<Offset>>,
+    pub(super) stop: Option<Problem>,
+    pub(super) failure: Option<Failure>,
+    pub(super) moved_groups: Vec<String>,
+}
+
+/// The source's leader epoch of one batch, which the mirror replaces with its own.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct SourceEpoch {
+    pub(super) epoch: LeaderEpoch,
+    /// Stands in for [`Report::caught_up_at`] if the copier ends before its next report.
+    pub(super) caught_up_at: Millis,
+}
+
+/// The latest range of offsets that the source deleted before they were copied.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Skipped {
+    pub(super) start_offset: Offset,
+    pub(super) end_offset: Offset,
+}
+
+/// Why a topic of the source has no mirror.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Refusal {
+    pub(super) at: Millis,
+    pub(super) problem: Problem,
+}
+
+/// How one of the source's ACLs came to the target.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum AclOrigin {
+    /// A copier is about to create it.
+    Copying,
+    Copied,
+    /// The target had it already.
+    Target,
+}
+
+/// A record of the state topic.
+pub(super) struct Change {
+    pub(super) key: Vec<u8>,
+    pub(super) value: Option<Vec<u8>>,
+}
+
+impl Key {
+    pub(super) fn set(&self, value: &impl Serialize) -> Change {
+        Change {
+            value: Some(serde_json::to_vec(value).expect("a value has no map")),
+            ..self.delete()
+        }
+    }
+
+    pub(super) fn delete(&self) -> Change {
+        let key = serde_json::to_vec(self).expect("a key has no map");
+        Change { key, value: None }
+    }
+}
+
+impl State {
+    /// Ignores an unknown key, which a later version may have written.
+    pub(super) fn apply(&mut self, key: &[u8], value: Option<&[u8]>) {
+        match decode(Some(key)) {
+            None => {}
+            Some(Key::Report(id)) => self.edit(id, &|it| it.report = decode(value)),
+            Some(Key::Stop(id)) => self.edit(id, &|it| it.permanent_stop = decode(value)),
+            Some(Key::Skipped(id, index)) => {
+                self.edit(id, &|it| put(&mut it.skipped, index, value))
+            }
+            Some(Key::Epoch(id, index, offset)) => {
+                self.edit(id, &|it| put(&mut it.epochs, (index, offset), value));
+            }
+            Some(Key::Refusal(cluster, topic)) => put(&mut self.refusals, (cluster, topic), value),
+            Some(Key::Acl(cluster, acl)) => {
+                let acls = self.acls.entry(cluster).or_default();
+                match decode(value) {
+                    Some(origin) => acls.insert(acl, origin),
+                    None => acls.remove(&acl),
+                };
+            }
+        }
+    }
+
+    fn edit(&mut self, id: TopicId, edit: &dyn Fn(&mut MirrorState)) {
+        let mirror = self.mirrors.entry(id).or_default();
+        edit(mirror);
+        if mirror.keys(id).next().is_none() {
+            self.mirrors.remove(&id);
+        }
+    }
+
+    pub(super) fn report(&self, id: TopicId) -> Option<&Report> {
+        self.mirrors.get(&id)?.report.as_ref()
+    }
+
+    pub(super) fn permanent_stop(&self, id: TopicId) -> Option<&Problem> {
+        self.mirrors.get(&id)?.permanent_stop.as_ref()
+    }
+
+    pub(super) fn stop(&self, id: TopicId) -> Option<&Problem> {
+        self.permanent_stop(id)
+            .or_else(|| self.report(id)?.stop.as_ref())
+    }
+
+    /// The source's epoch of the last batch below `end`. It is the highest and not the last one
+    /// stored, because the source may have replaced a batch that was never appended.
+    pub(super) fn epoch_below(
+        &self,
+        id: TopicId,
+        index: PartitionIndex,
+        end: Offset,
+    ) -> Option<SourceEpoch> {
+        self.epochs_below(id, index, end)
+            .map(|it| it.1)
+            .max_by_key(|it| it.epoch)
+    }
+
+    /// Deletes the epochs that a partition whose log is committed up to `end` no longer needs.
+    pub(super) fn prune_epochs(
+        &self,
+        id: TopicId,
+        index: PartitionIndex,
+        end: Offset,
+    ) -> impl Iterator<Item = Change> {
+        let needed = self.epoch_below(id, index, end).map(|it| it.epoch);
+        self.epochs_below(id, index, end)
+            .filter(move |(_, it)| Some(it.epoch) < needed)
+            .map(move |(offset, _)| Key::Epoch(id, index, offset).delete())
+    }
+
+    fn epochs_below(
+        &self,
+        id: TopicId,
+        index: PartitionIndex,
+        end: Offset,
+    ) -> impl Iterator<Item = (Offset, SourceEpoch)> {
+        let mirror = self.mirrors.get(&id).into_iter();
+        let epochs =
+            mirror.flat_map(move |it| it.epochs.range((index, Offset::ZERO)..(index, end)));
+        epochs.map(|((_, offset), epoch)| (*offset, *epoch))
+    }
+}
+
+impl MirrorState {
+    pub(super) fn keys(&self, id: TopicId) -> impl Iterator<Item = Key> {
+        let report = self.report.iter().map(move |_| Key::Report(id));
+        report
+            .chain(self.permanent_stop.iter().map(move |_| Key::Stop(id)))
+            .chain(self.skipped.keys().map(move |it| Key::Skipped(id, *it)))
+            .chain(self.epochs.keys().map(move |it| Key::Epoch(id, it.0, it.1)))
+    }
+}
+
+fn decode<T: DeserializeOwned>(json: Option<&[u8]>) -> Option<T> {
+    serde_json::from_slice(json?).ok()
+}
+
+fn put<K: Ord, V: DeserializeOwned>(map: &mut BTreeMap<K, V>, key: K, value: Option<&[u8]>) {
+    match decode(value) {
+        Some(value) => map.insert(key, value),
+        None => map.remove(&key),
+    };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ID: TopicId = TopicId::from_bytes(7u128.to_be_bytes());
+    const FIRST: PartitionIndex = PartitionIndex::ZERO;
+
+    fn apply(state: &mut State, changes: Vec<Change>) {
+        for it in changes {
+            state.apply(&it.key, it.value.as_deref());
+        }
+    }
+
+    #[test]
+    fn the_stored_format_is_read_and_written_unchanged() {
+        let records = include_str!("state_fixture.txt").lines();
+        let (mut state, mut written) = (State::default(), Vec::new());
+        for (key, value) in records.clone().filter_map(|it| it.split_once(' ')) {
+            state.apply(key.as_bytes(), Some(value.as_bytes()));
+            let mirror = &state.mirrors[&ID];
+            let key = decode(Some(key.as_bytes())).expect(key);
+            let change = match &key {
+                Key::Report(_) => key.set(&mirror.report),
+                Key::Stop(_) => key.set(&mirror.permanent_stop),
+                Key::Skipped(_, index) => key.set(&mirror.skipped[index]),
+                Key::Epoch(_, index, offset) => key.set(&mirror.epochs[&(*index, *offset)]),
+                Key::Refusal(..) => key.set(&state.refusals.values().next()),
+                Key::Acl(cluster, acl) => key.set(&state.acls[cluster][acl]),
+            };
+            let line = [change.key, change.value.unwrap_or_default()].join(&b' ');
+            written.push(String::from_utf8_lossy(&line).into_owned());
+        }
+        assert_eq!(written, Vec::from_iter(records));
+
+        state.apply(br#"{"later":[0,7]}"#, Some(b"{}"));
+        let deletions = state.mirrors[&ID].keys(ID).map(|it| it.delete()).collect();
+        apply(&mut state, deletions);
+        assert!(state.mirrors.is_empty());
+    }
+
+    #[test]
+    fn the_epoch_of_a_batch_that_was_never_appended_does_not_count() {
+        let mut state = State::default();
+        // The source lost epoch 5 before its first batch was appended.
+        let stored = [(0, 1), (40, 2), (100, 5), (90, 6)].map(|(offset, epoch)| {
+            let (epoch, caught_up_at) = (LeaderEpoch::new(epoch), 0);
+            Key::Epoch(ID, FIRST, Offset::new(offset)).set(&SourceEpoch {
+                epoch,
+                caught_up_at,
+            })
+        });
+        apply(&mut state, stored.into());
+        let epochs = |state: &State| {
+            [0, 40, 90, 110]
+                .map(|end| Some(state.epoch_below(ID, FIRST, Offset::new(end))?.epoch.get()))
+        };
+        assert_eq!(epochs(&state), [None, Some(1), Some(2), Some(6)]);
+        let pruned = state.prune_epochs(ID, FIRST, Offset::new(90)).collect();
+        apply(&mut state, pruned);
+        assert_eq!(epochs(&state), [None, None, Some(2), Some(6)]);
+    }
+}
