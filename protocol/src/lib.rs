@@ -33,6 +33,7 @@
 
 mod error_code;
 mod ids;
+mod iso_duration;
 pub mod kafka;
 mod modes;
 pub mod native;
@@ -57,6 +58,7 @@ mod topic_id;
 
 pub use error_code::ErrorCode;
 pub use ids::{BrokerId, PartitionIndex, ProducerEpoch, ProducerId, Sequence, ShardId};
+pub use iso_duration::parse_iso_duration;
 pub use modes::{
     Acks, Compression, Durability, IsolationLevel, TimestampType, TransactionOutcome,
     TransactionState, UnknownName,

@@ -72,11 +72,25 @@ fn remark(api: KafkaApi) -> &'static str {
             "RE2-style patterns. With `kafka.shard.listeners` a node reports its own shards"
         }
         KafkaApi::DescribeTransactions => "An id that is named twice is described once",
-        KafkaApi::FindCoordinator => "Of groups and transactions. There are none of share groups",
+        KafkaApi::FindCoordinator => {
+            "Of groups and transactions. There is no share coordinator: the group coordinator stores a share group's state"
+        }
         KafkaApi::DescribeGroups => {
-            "Of classic groups, as in Kafka; the others by ConsumerGroupDescribe"
+            "Of classic groups, as in Kafka; the others by ConsumerGroupDescribe and ShareGroupDescribe"
         }
         KafkaApi::ConsumerGroupHeartbeat => "KIP-848, with RE2-style regular expressions",
+        KafkaApi::ShareGroupHeartbeat => {
+            "KIP-932. [Share groups](../../broker/docs/share_groups.md) need feature level 7, at which `share.version` is 2"
+        }
+        KafkaApi::ShareFetch => {
+            "With record limits (KIP-1206). Only leaders serve it. A session ends with the connection that opened it"
+        }
+        KafkaApi::ShareAcknowledge => {
+            "With renewals (KIP-1222). Responds when the acknowledgements are durable"
+        }
+        KafkaApi::DescribeShareGroupOffsets => {
+            "With the lag (KIP-1226), which is -1 while the partition's leader does not respond"
+        }
         KafkaApi::SaslHandshake | KafkaApi::SaslAuthenticate => {
             "SCRAM, PLAIN and OAUTHBEARER. ILLEGAL_SASL_STATE on a listener without SASL"
         }

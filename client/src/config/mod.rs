@@ -6,7 +6,6 @@
 mod file;
 mod foreign_file;
 mod group;
-mod iso_duration;
 #[cfg(feature = "tls")]
 mod key_material;
 #[cfg(feature = "tls")]
@@ -23,8 +22,8 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt;
 
+pub use corelog_protocol::parse_iso_duration;
 pub(crate) use group::GroupSettings;
-pub use iso_duration::parse_iso_duration;
 pub use reader::ConfigReader;
 pub(crate) use security::{Credentials, SaltedPassword, SaslSettings};
 pub(crate) use settings::{

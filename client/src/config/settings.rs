@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use corelog_protocol::{Acks, Compression, IsolationLevel};
 
-use super::iso_duration::parse_iso_duration;
+use super::parse_iso_duration;
 use super::reader::ConfigReader;
 use super::security::SecuritySettings;
 use super::{ClientConfig, ConfigError, Role, TransactionSettings};

@@ -10,6 +10,7 @@ mod coordinators;
 mod node;
 mod retention;
 mod security;
+mod share_groups;
 mod storage;
 
 use std::path::PathBuf;
@@ -82,7 +83,7 @@ macro_rules! broker_table {
     };
 }
 
-broker_table! { [node security controller storage connections retention coordinators] }
+broker_table! { [node security controller storage connections retention coordinators share_groups] }
 
 impl BrokerConfig {
     /// The port advertised to native clients, given the bound port.

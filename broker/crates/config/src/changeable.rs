@@ -147,7 +147,7 @@ fn is_dynamic(name: &str) -> bool {
         || kept().any(|kept| kept.name == name)
 }
 
-const LONGEST_MILLIS: u64 = i32::MAX as u64;
+pub(super) const LONGEST_MILLIS: u64 = i32::MAX as u64;
 
 config_table! {
     /// Per-group settings, under Kafka's names.
@@ -376,7 +376,7 @@ impl ClientMetricsConfig {
     }
 }
 
-fn changed<C: Default>(
+pub(super) fn changed<C: Default>(
     keys: &[Key<C>],
     name: &str,
     value: &str,

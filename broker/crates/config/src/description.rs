@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::table::paragraph;
-use super::{Allowed, BrokerConfig, ClientMetricsConfig, GroupConfig, Key, Settings, TopicConfig};
+use super::{
+    Allowed, BrokerConfig, ClientMetricsConfig, GroupConfig, Key, Settings, ShareGroupConfig,
+    TopicConfig,
+};
 
 /// One effective setting.
 #[derive(Clone, PartialEq, Debug)]
@@ -109,6 +112,13 @@ impl TopicConfig {
 
 impl GroupConfig {
     /// As [`TopicConfig::describe`], of a group.
+    pub fn describe(&self, explicit: &Settings) -> Vec<ConfigDescription> {
+        describe(Self::KEYS, self, explicit)
+    }
+}
+
+impl ShareGroupConfig {
+    /// As [`TopicConfig::describe`], of a share group.
     pub fn describe(&self, explicit: &Settings) -> Vec<ConfigDescription> {
         describe(Self::KEYS, self, explicit)
     }

@@ -7,7 +7,7 @@ use corelog_collections::InsertAll;
 use super::kafka::{synonyms, unsupported};
 use super::{
     Allowed, BrokerConfig, ByteSize, Endpoints, GroupConfig, Key, MIN_IN_SYNC, Settings,
-    TopicConfig,
+    ShareGroupConfig, TopicConfig,
 };
 
 const HEAD: &str = "\
@@ -39,12 +39,13 @@ file.bytes = \"256 MiB\"
 survive restarts; `corelog config describe --broker 1` shows them.
 
 [Kafka's names, files and variables](moving_from_kafka.md#settings) work too. Outside those, an unknown name fails startup,
-as any invalid value does. The variables that Kubernetes makes for services are ignored. `CORELOG_BROKERS`,
+as an invalid value does. In `group.share.*` and `errors.deadletterqueue.*`, both are ignored with a warning.
+The variables that Kubernetes makes for services are ignored. `CORELOG_BROKERS`,
 `CORELOG_CLIENT_CONFIG`, `CORELOG_STORE_CONFIG` and `CORELOG_LOG` are variables of the command line, and those that begin with `CORELOG_TEST_` are for tests.
 ";
 
 /// The page's sections. A broker setting goes into the first that lists its name or a prefix of it.
-const AREAS: [(&str, &[&str]); 17] = [
+const AREAS: [(&str, &[&str]); 18] = [
     (
         "Addresses",
         &[
@@ -111,6 +112,7 @@ const AREAS: [(&str, &[&str]); 17] = [
             "fetch.",
         ],
     ),
+    ("Share groups", &["group.share.", "errors."]),
     ("Groups and their offsets", &["offset", "group."]),
     ("Transactions", &["transaction"]),
     (
@@ -156,7 +158,11 @@ that would break this or compact the topic is refused. A second broker joins a b
 const GROUPS: &str = "
 ## Group settings
 
-Change these with `kafka-configs.sh --entity-type groups`.
+Change these with `corelog config set --group` or `kafka-configs.sh --entity-type groups`.
+";
+
+const SHARE_GROUPS: &str = "
+These apply to [share groups](share_groups.md):
 ";
 
 const IGNORED: &str = "
@@ -191,6 +197,7 @@ pub(super) fn page() -> String {
     page.push_str(DYNAMIC_ONLY);
     table(&mut page, TOPICS, TopicConfig::KEYS.iter());
     table(&mut page, GROUPS, GroupConfig::KEYS.iter());
+    table(&mut page, SHARE_GROUPS, ShareGroupConfig::KEYS.iter());
     kafkas_names(&mut page);
     page.push_str(IGNORED);
     page.push_str(&ignored().join(", "));
@@ -220,6 +227,7 @@ fn ignored() -> Vec<String> {
     let mut all = BrokerConfig::default().describe_changed(1, &none, &none);
     all.extend(TopicConfig::default().describe(&none));
     all.extend(GroupConfig::default().describe(&none));
+    all.extend(ShareGroupConfig::default().describe(&none));
     all.retain(|it| it.documentation().contains(NO_EFFECT));
     let names: BTreeSet<&str> = all.iter().map(|it| it.name).insert_all();
     names.iter().map(|name| format!("`{name}`")).collect()

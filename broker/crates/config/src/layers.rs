@@ -184,6 +184,11 @@ impl ConfigLayers {
                  `cluster.secret` to prevent that"
             ));
         }
+        if self.config.group_share_heartbeat_interval >= self.config.group_share_session_timeout {
+            let warning = "`group.share.heartbeat.interval.ms` is not below \
+                           `group.share.session.timeout.ms`, and counts as a third of it";
+            self.warnings.push(warning.to_owned());
+        }
         self.warnings.extend(self.warning_of_other_role());
         if !self.without_effect.is_empty() {
             let names = Vec::from_iter(self.without_effect).join(", ");
@@ -241,7 +246,15 @@ impl ConfigLayers {
                 .insert(entry.name.clone(), entry.clone());
             return self.set_security(entry);
         }
-        self.set_now(entry)
+        match self.set_now(entry) {
+            // Releases without share groups start with any such entry, so an upgrade must too.
+            Err(error) if entry.is_for_share_groups() => {
+                self.warnings
+                    .push(format!("`{}` is ignored: {error}", entry.name));
+                Ok(())
+            }
+            result => result,
+        }
     }
 
     fn set_now(&mut self, entry: &Entry) -> Result<(), ConfigError> {
@@ -429,6 +442,10 @@ impl Entry {
         let written = (self.name.as_str(), self.value.as_str());
         self.dialect == Dialect::Kafka
             && matches!(written, ("advertised.port", _) | ("broker.id", "-1"))
+    }
+
+    fn is_for_share_groups(&self) -> bool {
+        self.name.starts_with("group.share.") || self.name.starts_with("errors.deadletterqueue.")
     }
 
     fn is_other_spelling_in_layer_of(&self, other: &Self) -> bool {

@@ -38,6 +38,7 @@ mod quorum;
 mod remote_store;
 mod secret;
 mod security;
+mod share_group;
 mod suggestion;
 mod table;
 mod tiering;
@@ -85,6 +86,7 @@ pub use security::{
 };
 #[doc(hidden)]
 pub use security::{JaasFile, LoginModules};
+pub use share_group::{ShareGroupConfig, ShareGroupRules, ShareOffsetReset};
 pub use table::{InvalidValue, Key};
 pub use tiering::{REMOTE_STORAGE, Threshold, Tiering};
 pub use topic_config::{

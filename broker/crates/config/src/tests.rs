@@ -146,6 +146,9 @@ fn every_key_takes_its_default_and_its_edges_and_rejects_what_lies_outside() {
     for key in TopicConfig::KEYS {
         check_key(key);
     }
+    for key in ShareGroupConfig::KEYS {
+        check_key(key);
+    }
 }
 
 #[test]

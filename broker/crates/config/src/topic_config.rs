@@ -236,7 +236,7 @@ config_table! {
             follower_replication_throttled_replicas: ReplicaList = ReplicaList::NONE,
             Allowed::Replicas;
 
-        /// Whether share groups may use this topic for dead letters. Has no effect.
+        /// Whether share groups may use this topic for dead letters.
         "errors.deadletterqueue.group.enable" =>
             errors_deadletterqueue_group_enable: bool = false,
             Allowed::Boolean;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use corelog_protocol::{BrokerId, Durability, TimestampType};
+use corelog_protocol::{BrokerId, Durability, IsolationLevel, TimestampType};
 
 use super::allowed::LONGEST_MILLIS;
 use super::{Allowed, ByteSize};
@@ -159,4 +159,4 @@ macro_rules! named_values {
     )+};
 }
 
-named_values!(Durability, TimestampType);
+named_values!(Durability, IsolationLevel, TimestampType);

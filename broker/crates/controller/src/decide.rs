@@ -240,8 +240,15 @@ pub(crate) fn decide(
         Command::CreatePartitions {
             topics,
             validate_only,
-        } => add_partitions::add_partitions(rules, image, loads, topics, *validate_only)
-            .with_initial_elrs(image),
+        } => add_partitions::add_partitions(
+            rules,
+            image,
+            loads,
+            topics,
+            add_partitions::Requester::Client,
+            *validate_only,
+        )
+        .with_initial_elrs(image),
         Command::ForgetDeletedTopics { through_offset } => Decision {
             records: match image.earliest_deletion() {
                 Some(offset) if offset <= *through_offset => {

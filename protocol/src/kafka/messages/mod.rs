@@ -66,6 +66,22 @@ pub mod unregister_broker;
 pub mod update_features;
 pub mod write_txn_markers;
 
+// The messages of share groups gain fields with most of Kafka's releases, so they are no stable API.
+#[doc(hidden)]
+pub mod alter_share_group_offsets;
+#[doc(hidden)]
+pub mod delete_share_group_offsets;
+#[doc(hidden)]
+pub mod describe_share_group_offsets;
+#[doc(hidden)]
+pub mod share_acknowledge;
+#[doc(hidden)]
+pub mod share_fetch;
+#[doc(hidden)]
+pub mod share_group_describe;
+#[doc(hidden)]
+pub mod share_group_heartbeat;
+
 #[cfg(test)]
 mod hostile;
 #[cfg(test)]
@@ -220,6 +236,19 @@ pub use unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 pub use update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 pub use write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
+#[doc(hidden)]
+pub use {
+    alter_share_group_offsets::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse},
+    delete_share_group_offsets::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse},
+    describe_share_group_offsets::{
+        DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
+    },
+    share_acknowledge::{ShareAcknowledgeRequest, ShareAcknowledgeResponse},
+    share_fetch::{ShareFetchRequest, ShareFetchResponse},
+    share_group_describe::{ShareGroupDescribeRequest, ShareGroupDescribeResponse},
+    share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse},
+};
+
 apis! {
     Produce = 0, ProduceRequest, ProduceResponse;
     Fetch = 1, FetchRequest, FetchResponse;
@@ -276,6 +305,13 @@ apis! {
     ConsumerGroupDescribe = 69, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse;
     ListConfigResources = 74, ListConfigResourcesRequest, ListConfigResourcesResponse;
     DescribeTopicPartitions = 75, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;
+    ShareGroupHeartbeat = 76, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse;
+    ShareGroupDescribe = 77, ShareGroupDescribeRequest, ShareGroupDescribeResponse;
+    ShareFetch = 78, ShareFetchRequest, ShareFetchResponse;
+    ShareAcknowledge = 79, ShareAcknowledgeRequest, ShareAcknowledgeResponse;
     AddRaftVoter = 80, AddRaftVoterRequest, AddRaftVoterResponse;
     RemoveRaftVoter = 81, RemoveRaftVoterRequest, RemoveRaftVoterResponse;
+    DescribeShareGroupOffsets = 90, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse;
+    AlterShareGroupOffsets = 91, AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse;
+    DeleteShareGroupOffsets = 92, DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse;
 }

@@ -117,6 +117,8 @@ messages! {
     AlterPartitionReassignmentsResponse
     AlterReplicaLogDirsRequest
     AlterReplicaLogDirsResponse
+    AlterShareGroupOffsetsRequest
+    AlterShareGroupOffsetsResponse
     AlterUserScramCredentialsRequest
     AlterUserScramCredentialsResponse
     ApiVersionsRequest
@@ -137,6 +139,8 @@ messages! {
     DeleteGroupsResponse
     DeleteRecordsRequest
     DeleteRecordsResponse
+    DeleteShareGroupOffsetsRequest
+    DeleteShareGroupOffsetsResponse
     DeleteTopicsRequest
     DeleteTopicsResponse
     DescribeAclsRequest
@@ -155,6 +159,8 @@ messages! {
     DescribeProducersResponse
     DescribeQuorumRequest
     DescribeQuorumResponse
+    DescribeShareGroupOffsetsRequest
+    DescribeShareGroupOffsetsResponse
     DescribeTopicPartitionsRequest
     DescribeTopicPartitionsResponse
     DescribeTransactionsRequest
@@ -207,6 +213,14 @@ messages! {
     SaslAuthenticateResponse
     SaslHandshakeRequest
     SaslHandshakeResponse
+    ShareAcknowledgeRequest
+    ShareAcknowledgeResponse
+    ShareFetchRequest
+    ShareFetchResponse
+    ShareGroupDescribeRequest
+    ShareGroupDescribeResponse
+    ShareGroupHeartbeatRequest
+    ShareGroupHeartbeatResponse
     SyncGroupRequest
     SyncGroupResponse
     TxnOffsetCommitRequest

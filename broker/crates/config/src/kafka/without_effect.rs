@@ -58,7 +58,7 @@ pub(crate) const ALL: &[&str] = &[
     "metadata.log.segment.*",
     "metadata.max.idle.interval.ms",
     "metadata.max.retention.*",
-    // Coordinators serve both group protocols, assign at once, and always verify transactions.
+    // Coordinators serve all group protocols, assign at once, and always verify transactions.
     "add.partitions.to.txn.*",
     "group.consumer.*assignment.interval.ms",
     "group.consumer.assignor.offload.enable",
@@ -70,6 +70,16 @@ pub(crate) const ALL: &[&str] = &[
     "offsets.commit.timeout.ms",
     "offsets.topic.compression.codec",
     "transaction.partition.verification.enable",
+    // Share groups have one assignor, and keep their state in `__consumer_offsets`.
+    "group.share.*assignment.interval.ms",
+    "group.share.assignor.offload.enable",
+    "group.share.assignors",
+    "group.share.dlq.manager.class.name",
+    "group.share.enable",
+    "group.share.initialize.retry.interval.ms",
+    "group.share.max.groups",
+    "group.share.persister.class.name",
+    "share.coordinator.*",
     // JMX and its reporters: metrics are served over HTTP.
     "auto.include.jmx.reporter",
     "kafka.metrics.*",
@@ -130,8 +140,6 @@ pub(crate) const ALL: &[&str] = &[
     // Details of features that are missing, and whose use fails with an error.
     "config.providers.*",
     "delegation.token.*",
-    "errors.deadletterqueue.*",
-    "group.share.*",
     "group.streams.*",
     "*quota.window.num",
     "*quota.window.size.seconds",
@@ -149,7 +157,6 @@ pub(crate) const ALL: &[&str] = &[
     "replica.alter.log.dirs.io.max.bytes.per.second",
     "rlmm.config.*",
     "rsm.config.*",
-    "share.coordinator.*",
     "unstable.*",
     // ZooKeeper's controller, and Kafka's older versions.
     "broker.id.generation.enable",

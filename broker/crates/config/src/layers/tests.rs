@@ -287,8 +287,6 @@ fn no_name_is_both_corelogs_and_only_kafkas() {
 #[test]
 fn no_pattern_hides_a_misspelling_of_one_of_corelogs_names() {
     let of_topics = TopicConfig::KEYS.iter().map(|key| key.name);
-    // This one is Kafka's, and has no effect on a topic either.
-    let of_topics = of_topics.filter(|it| *it != "errors.deadletterqueue.group.enable");
     for name in key_names().chain(of_topics) {
         let variable = format!("KAFKA_{}", name.to_uppercase().replace('.', "_"));
         assert!(!images::is_for_scripts(&variable), "{variable}");
@@ -325,6 +323,21 @@ fn an_unknown_name_is_only_a_warning_where_kafka_ignores_it() {
     let loaded = variables("KAFKA_LOG_RETENTION_HOUR=1");
     assert!(assert_sets(loaded, "log.retention.ms=604800000").contains(hint));
     assert_refused(flags("log.retention.hour=1"), hint);
+}
+
+#[test]
+fn a_wrong_setting_of_share_groups_is_only_a_warning() {
+    for (written, warning) in [
+        ("group.share.max.size=0", "from 1 to 1000"),
+        (
+            "group.share.max.sise=7",
+            "did you mean `group.share.max.size`?",
+        ),
+        ("group.share.session.timeout.ms=10", "a third"),
+    ] {
+        let warnings = assert_sets(flags(written), "group.share.max.size=200");
+        assert!(warnings.contains(warning), "{warnings}");
+    }
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use corelog_config::{
     BrokerConfig, ClientMetricsConfig, Contradiction, GroupConfig, MIN_IN_SYNC, SettingError,
-    Settings, is_automation_setting,
+    Settings, ShareGroupConfig, is_automation_setting,
 };
 use corelog_metadata::command::{AlterSettings, Outcome, TopicError};
 use corelog_metadata::{MetadataImage, MetadataRecord, SettingsOwner};
@@ -122,6 +122,9 @@ fn bytes(settings: &Settings) -> usize {
 fn kept(owner: &SettingsOwner, name: &str, value: &str) -> Result<String, SettingError> {
     match owner {
         SettingsOwner::AllBrokers | SettingsOwner::Broker(_) => BrokerConfig::changed(name, value),
+        SettingsOwner::Group(_) if ShareGroupConfig::key(name).is_some() => {
+            ShareGroupConfig::changed(name, value)
+        }
         SettingsOwner::Group(_) => GroupConfig::changed(name, value),
         SettingsOwner::ClientMetrics(_) => ClientMetricsConfig::changed(name, value),
     }
@@ -144,7 +147,7 @@ fn code_of_values(owner: &SettingsOwner) -> ErrorCode {
     }
 }
 
-/// Checks that the brokers' settings stay consistent, and that a group's timeouts are within
+/// Checks that the brokers' settings stay consistent, and that a group's values are within
 /// the broker's limits.
 fn check(
     rules: &ControllerConfig,
@@ -167,6 +170,7 @@ fn check(
             GroupId::try_from(&**name).map_err(|error| error.to_string())?;
         }
     }
+    rules.share_groups.check(settings)?;
     let group = rules.groups.with(settings);
     let (session, heartbeat) = (
         group.consumer_session_timeout,
