@@ -12,6 +12,7 @@ use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId, TopicId};
 use super::fixture::{ANONYMOUS, Enforcing, allow};
 use super::{kafka_apis, native_apis};
 use crate::harness::{BrokerProcess, Connect, Connection, NewTopicBuilder, until};
+use crate::kafka::share_member;
 
 // Rights are granted for these as prefixes.
 pub(super) const TOPIC: &str = "the-topic";
@@ -21,6 +22,9 @@ pub(super) const TRANSACTIONAL_ID: &str = "the-transaction";
 pub(super) const NEW_TOPIC: &str = "the-topic-2";
 /// For members, which would keep others from changing [`GROUP`].
 pub(super) const JOINED_GROUP: &str = "the-group-2";
+/// Share groups, with members and without.
+pub(super) const JOINED_SHARE_GROUP: &str = "the-group-shared-2";
+pub(super) const SHARE_GROUP: &str = "the-group-shared";
 
 pub(super) type Right = (Operation, ResourceType);
 
@@ -176,8 +180,9 @@ fn walk<A: Copy + std::fmt::Debug>(
     versions: fn(A) -> RangeInclusive<i16>,
     case: fn(A, &Scene) -> Option<Case<'_>>,
 ) {
-    let fixture = Enforcing::start("");
+    let fixture = Enforcing::start(share_member::SETTINGS);
     let mut scene = Scene::new(&fixture.broker);
+    share_member::reset(scene.kafka, SHARE_GROUP, TOPIC, 1);
     let mut failures = Vec::new();
     for &api in apis {
         fixture.set_acls(&Acl::administrator(ANONYMOUS));

@@ -10,9 +10,13 @@ use corelog_protocol::security::Operation::*;
 use corelog_protocol::security::Permission;
 use corelog_protocol::security::ResourceType::{Cluster, Group, Topic, TransactionalId};
 
-use super::every_api::{Case, GROUP, JOINED_GROUP, NEW_TOPIC, Scene, TOPIC, TRANSACTIONAL_ID};
+use super::every_api::{
+    Case, GROUP, JOINED_GROUP, JOINED_SHARE_GROUP, NEW_TOPIC, SHARE_GROUP, Scene, TOPIC,
+    TRANSACTIONAL_ID,
+};
 use crate::harness::batch_of;
 use crate::kafka::KafkaClient;
+use crate::kafka::share_member::{ACCEPT, ShareMember, reset_request};
 
 /// In an ACL filter.
 const ANY: i8 = 1;
@@ -296,6 +300,60 @@ pub(crate) fn case(api: KafkaApi, scene: &Scene) -> Option<Case<'_>> {
             ConsumerGroupDescribeRequest {
                 group_ids: vec![JOINED_GROUP],
                 ..Default::default()
+            }
+        ),
+        KafkaApi::ShareGroupHeartbeat => needs!(
+            &[(Read, Group), (Describe, Topic)],
+            ShareGroupHeartbeatResponse,
+            ShareGroupHeartbeatRequest {
+                group_id: JOINED_SHARE_GROUP,
+                member_id: "member",
+                subscribed_topic_names: Some(vec![TOPIC]),
+                ..Default::default()
+            }
+        ),
+        KafkaApi::ShareGroupDescribe => needs!(
+            &[(Describe, Group), (Describe, Topic)],
+            ShareGroupDescribeResponse,
+            ShareGroupDescribeRequest {
+                group_ids: vec![JOINED_SHARE_GROUP],
+                ..Default::default()
+            }
+        ),
+        KafkaApi::ShareFetch => needs!(
+            &[(Read, Group), (Read, Topic)],
+            ShareFetchResponse,
+            ShareMember::new(scene.kafka, SHARE_GROUP, "fetches", topic_id).fetch_request(&[])
+        ),
+        KafkaApi::ShareAcknowledge => Case::new(&[(Read, Group), (Read, Topic)], move |version| {
+            let mut member = ShareMember::new(scene.kafka, SHARE_GROUP, "acknowledges", topic_id);
+            member.fetch(&[]);
+            let body = member.acknowledge_in(version, &[(0, 0, &[ACCEPT])]);
+            format!(
+                "{:?}",
+                ShareAcknowledgeResponse::decode(&body, version).unwrap()
+            )
+        }),
+        KafkaApi::DescribeShareGroupOffsets => needs!(
+            &[(Describe, Group), (Describe, Topic)],
+            DescribeShareGroupOffsetsResponse,
+            share_offsets_query()
+        ),
+        KafkaApi::AlterShareGroupOffsets => needs!(
+            &[(Read, Group), (Read, Topic)],
+            AlterShareGroupOffsetsResponse,
+            reset_request(SHARE_GROUP, TOPIC, 1)
+        ),
+        KafkaApi::DeleteShareGroupOffsets => needs!(
+            &[(Delete, Group), (Read, Topic)],
+            DeleteShareGroupOffsetsResponse,
+            DeleteShareGroupOffsetsRequest {
+                group_id: SHARE_GROUP,
+                topics: vec![
+                    delete_share_group_offsets::DeleteShareGroupOffsetsRequestTopic {
+                        topic_name: TOPIC
+                    }
+                ]
             }
         ),
         KafkaApi::DescribeGroups => needs!(
@@ -613,6 +671,14 @@ fn new_user() -> AlterUserScramCredentialsRequest<'static> {
     (user.name, user.mechanism, user.iterations) = ("alice", 1, 4096);
     user.salt = &[1; 16];
     user.salted_password = &[2; 32];
+    request
+}
+
+fn share_offsets_query() -> DescribeShareGroupOffsetsRequest<'static> {
+    let mut request = DescribeShareGroupOffsetsRequest { groups: one() };
+    request.groups[0].group_id = SHARE_GROUP;
+    let topic = &mut request.groups[0].topics.insert(one())[0];
+    (topic.topic_name, topic.partitions) = (TOPIC, one());
     request
 }
 

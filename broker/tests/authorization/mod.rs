@@ -9,4 +9,5 @@ mod modes;
 pub(crate) mod native_apis;
 mod open_ports;
 mod quotas;
+mod share_groups;
 mod visibility;

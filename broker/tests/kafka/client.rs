@@ -75,6 +75,11 @@ impl KafkaClient {
         Some((correlation_id, body.freeze()))
     }
 
+    /// Waits for the first byte of a response, and leaves it unread.
+    pub(super) fn until_readable(&self) {
+        self.stream.peek(&mut [0]).unwrap();
+    }
+
     /// What follows the next length prefix.
     pub(super) fn receive_frame(&mut self) -> Option<BytesMut> {
         let mut head = [0; 4];

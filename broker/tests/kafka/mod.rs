@@ -19,6 +19,8 @@ mod offsets;
 mod produce_and_fetch;
 mod sessions;
 mod sharded_fetches;
+pub(crate) mod share_member;
+mod share_requests;
 mod transactions;
 mod unusual_requests;
 

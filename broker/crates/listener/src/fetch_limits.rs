@@ -7,7 +7,7 @@ use corelog_shard::{FetchParams, Reservation, Router};
 use super::options::ListenerOptions;
 
 /// The cap on `max_wait`.
-const MAX_WAIT: Duration = Duration::from_secs(5 * 60);
+pub(super) const MAX_WAIT: Duration = Duration::from_secs(5 * 60);
 
 /// A fetch for which the shard has no session memory cannot wait for records. If it finds none, its
 /// response is delayed by up to this long, so that the client does not poll in a tight loop.
@@ -18,14 +18,18 @@ pub(super) fn limit(
     router: &Router,
     options: &ListenerOptions,
 ) -> FetchParams {
-    let max_bytes = options
-        .max_fetch_bytes
-        .min(router.fetch_memory().max_response_bytes());
     FetchParams {
-        max_bytes: params.max_bytes.min(max_bytes),
+        max_bytes: max_bytes(params.max_bytes, router, options),
         max_wait: params.max_wait.min(MAX_WAIT),
         ..params
     }
+}
+
+#[inline]
+pub(super) fn max_bytes(requested: usize, router: &Router, options: &ListenerOptions) -> usize {
+    requested
+        .min(options.max_fetch_bytes)
+        .min(router.fetch_memory().max_response_bytes())
 }
 
 /// Turns the wait of a fetch without a reservation into the delay of its empty response.

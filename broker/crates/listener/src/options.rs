@@ -8,6 +8,7 @@ use corelog_config::{BrokerConfig, ByteSize};
 use corelog_protocol::native::FrameLimits;
 use corelog_runtime::tls::{ReloadSender, TlsPorts};
 
+use crate::kafka::ShareSessions;
 use crate::{AuditFile, ListenerNames, QuotaBuckets};
 
 /// The receive budget is `shard.memory.bytes` divided by this.
@@ -23,6 +24,8 @@ pub struct ListenerOptions {
     pub max_connections: usize,
     /// All listeners of a broker must have the same.
     pub quota_buckets: Arc<QuotaBuckets>,
+    /// The same for all shards of a broker.
+    pub share_sessions: Arc<ShareSessions>,
     /// `audit.file`, once it is open.
     pub audit_file: Option<Arc<AuditFile>>,
     /// Shared by all listeners of a broker.
@@ -90,6 +93,7 @@ impl From<&BrokerConfig> for ListenerOptions {
             kafka_request_max_bytes: in_memory(config.socket_request_max_bytes),
             max_connections: config.max_connections,
             quota_buckets: Arc::default(),
+            share_sessions: Arc::default(),
             audit_file: None,
             verifier: Arc::default(),
             file_budget: None,

@@ -7,7 +7,7 @@ use corelog_protocol::kafka::messages::create_topics::CreatableTopic;
 use corelog_protocol::kafka::messages::{
     ApiVersionsRequest, ApiVersionsResponse, FetchResponse, FindCoordinatorRequest,
     FindCoordinatorResponse, HeartbeatRequest, HeartbeatResponse, InitProducerIdRequest,
-    InitProducerIdResponse, ProduceResponse,
+    InitProducerIdResponse, ProduceResponse, ShareFetchResponse,
 };
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 
@@ -15,6 +15,7 @@ use super::{MetadataView, SETTINGS, code, connect, create, until_all_know};
 use crate::harness::{Cluster, batch_of, until, values_in};
 use crate::kafka::KafkaClient;
 use crate::kafka::client::{fetch_of, produce_of};
+use crate::kafka::share_member::ShareMember;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -131,6 +132,24 @@ fn each_leader_serves_and_the_others_name_it(cluster: &Cluster, seen: &MetadataV
             expected
         );
         assert_eq!(values_in(&right.fetch_in(16, &fetch).1).len(), 1);
+
+        let mut member = ShareMember::new(
+            cluster.broker(1).kafka(),
+            "workers",
+            "a",
+            wrong.topic("orders"),
+        );
+        member.partition = partition;
+        let body = wrong.ask(KafkaApi::ShareFetch, 2, &member.fetch_request(&[]));
+        let response = ShareFetchResponse::decode(&body, 2).unwrap();
+        let reported = &response.responses[0].partitions[0];
+        let named = response.node_endpoints.iter();
+        let named = named.map(|it| endpoint(it.node_id, it.host, it.port));
+        let leader = reported.current_leader.leader_id;
+        assert_eq!(
+            (code(reported.error_code), leader, named.collect()),
+            expected
+        );
     }
 }
 

@@ -112,7 +112,7 @@ fn describe_member<'a>(image: &'a MetadataImage, member: &'a MemberDescription) 
 }
 
 /// Omits partitions of deleted topics, which have no name.
-fn described_assignment<'a>(
+pub(super) fn described_assignment<'a>(
     image: &'a MetadataImage,
     partitions: &Partitions,
 ) -> DescribedAssignment<'a> {

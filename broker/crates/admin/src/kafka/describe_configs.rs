@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use corelog_config::{ClientMetricsConfig, ConfigDescription, GroupConfig, ValueSource};
+use corelog_config::{ClientMetricsConfig, ConfigDescription, ValueSource};
 use corelog_listener::CloseReason;
 use corelog_listener::kafka::{RequestContext, Response};
 use corelog_metadata::SettingsOwner;
@@ -20,7 +20,7 @@ use corelog_types::ApiError;
 use super::response_budget::{ResponseBudget, ResponseCharge};
 use super::settings::{self, Resource};
 use super::{broker_names, listener_configs};
-use crate::operations::configs::{find_topic, kafka_configs, static_config};
+use crate::operations::configs::{find_topic, group_configs, kafka_configs, static_config};
 
 /// The response's room for what a request can name without end: duplicates, brokers and groups.
 /// Distinct topics have as much again, or `socket.request.max.bytes` if that is more.
@@ -157,7 +157,7 @@ fn describe(
         }
         Resource::Loggers => return Ok(Described::Levels(levels(resource))),
         Resource::ClientMetrics(_) => ClientMetricsConfig::default().describe(own),
-        Resource::Group(_) => GroupConfig::of_broker(context.config()).describe(own),
+        Resource::Group(_) => group_configs(context.config(), own),
     };
     let mut without = without.into_iter();
     let settings = settings.into_iter().map(|is| Setting {

@@ -57,10 +57,11 @@ fn kind_name(kind: GroupKind) -> &'static str {
     match kind {
         GroupKind::Consumer => "consumer",
         GroupKind::Classic => "classic",
+        GroupKind::Share => "share",
     }
 }
 
-/// Only groups of the classic protocol are described here, as in Kafka; the others by ConsumerGroupDescribe.
+/// Only groups of the classic protocol are described here, as in Kafka.
 pub(super) async fn describe(context: &RequestContext) -> Result<Response, CloseReason> {
     let mut request: DescribeGroupsRequest<'_> = context.decode()?;
     duplicates::limit(&mut request.groups, |group| *group);

@@ -33,6 +33,8 @@ mod quotas;
 mod reassignments;
 mod response_budget;
 mod settings;
+mod share_group_describe;
+mod share_group_offsets;
 mod unregister_broker;
 mod update_features;
 mod users;
@@ -68,6 +70,10 @@ pub(crate) fn dispatch<'a>(
         KafkaApi::DeleteGroups => Box::pin(groups::delete(context)),
         KafkaApi::ConsumerGroupDescribe => Box::pin(consumer_group_describe::handle(context)),
         KafkaApi::OffsetDelete => Box::pin(offset_delete::handle(context)),
+        KafkaApi::ShareGroupDescribe => Box::pin(share_group_describe::handle(context)),
+        KafkaApi::DescribeShareGroupOffsets => Box::pin(share_group_offsets::describe(context)),
+        KafkaApi::AlterShareGroupOffsets => Box::pin(share_group_offsets::alter(context)),
+        KafkaApi::DeleteShareGroupOffsets => Box::pin(share_group_offsets::delete(context)),
         KafkaApi::ListTransactions => Box::pin(list_transactions::handle(context)),
         KafkaApi::DescribeTransactions => Box::pin(describe_transactions::handle(context)),
         KafkaApi::DescribeProducers => Box::pin(describe_producers::handle(context)),

@@ -10,7 +10,7 @@ use corelog_protocol::kafka::messages::{OffsetDeleteRequest, OffsetDeleteRespons
 use corelog_protocol::{ErrorCode, PartitionIndex};
 use corelog_types::{ApiError, GroupId};
 
-use crate::operations::groups::{self, PartitionsByTopic, check_deletion};
+use crate::operations::groups::{self, PartitionsByTopic, check_batch_size};
 
 pub(super) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: OffsetDeleteRequest<'_> = context.decode()?;
@@ -65,7 +65,7 @@ fn parse_deletion(
     request: &OffsetDeleteRequest<'_>,
 ) -> Result<(GroupId, PartitionsByTopic), ApiError> {
     let sizes = request.topics.iter();
-    check_deletion(
+    check_batch_size(
         request.group_id,
         sizes.map(|topic| (topic.name, topic.partitions.len())),
     )?;

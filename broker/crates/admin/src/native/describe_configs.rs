@@ -166,7 +166,7 @@ fn select(
     Ok(settings)
 }
 
-fn message(setting: ConfigDescription) -> messages::ConfigDescription {
+pub(super) fn message(setting: ConfigDescription) -> messages::ConfigDescription {
     messages::ConfigDescription {
         name: setting.name.to_owned(),
         source: config_source(setting.source),

@@ -25,7 +25,7 @@ pub(super) async fn list(access: &Access, _: ListGroupsRequest) -> ListGroupsRes
         Ok(groups) => ListGroupsResponse {
             error: ErrorCode::None,
             error_message: None,
-            groups: groups.into_iter().map(listed).collect(),
+            groups: groups.into_iter().filter_map(listed).collect(),
         },
         Err(rejection) => {
             record_error(access.router(), rejection.code);
@@ -39,18 +39,21 @@ pub(super) async fn list(access: &Access, _: ListGroupsRequest) -> ListGroupsRes
     }
 }
 
-fn listed(group: coordinator::ListedGroup) -> ListedGroup {
-    ListedGroup {
+/// `None` for a share group, a kind that this API's clients cannot decode.
+fn listed(group: coordinator::ListedGroup) -> Option<ListedGroup> {
+    Some(ListedGroup {
         group: group.group_id.to_string(),
         kind: match group.kind {
             coordinator::GroupKind::Consumer => GroupKind::Consumer,
             coordinator::GroupKind::Classic => GroupKind::Classic,
+            coordinator::GroupKind::Share => return None,
         },
         state: match group.state {
             coordinator::GroupState::Consumer(state) => consumer_state(state),
             coordinator::GroupState::Classic(state) => classic_state(state),
+            coordinator::GroupState::Share(_) => return None,
         },
-    }
+    })
 }
 
 fn consumer_state(state: consumer::GroupState) -> GroupState {

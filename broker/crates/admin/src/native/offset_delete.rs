@@ -38,7 +38,7 @@ pub(super) async fn handle(access: &Access, request: OffsetDeleteRequest) -> Off
 fn parse_deletion(request: &OffsetDeleteRequest) -> Result<(GroupId, PartitionsByTopic), ApiError> {
     let sizes = request.topics.iter();
     let sizes = sizes.map(|topic| (&*topic.name, topic.partitions.len()));
-    groups::check_deletion(&request.group, sizes)?;
+    groups::check_batch_size(&request.group, sizes)?;
     let named = request.topics.iter();
     let named = named.map(|topic| (&topic.name, topic.partitions.iter().copied()));
     check_named_once(named)?;

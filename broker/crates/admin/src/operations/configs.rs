@@ -1,6 +1,8 @@
 //! Describes and alters configs.
 
-use corelog_config::{Allowed, BrokerConfig, ConfigDescription, TopicConfig};
+use corelog_config::{
+    Allowed, BrokerConfig, ConfigDescription, GroupConfig, Settings, ShareGroupConfig, TopicConfig,
+};
 use corelog_listener::Access;
 use corelog_metadata::cluster::ControllerError;
 use corelog_metadata::command::{AlterSettings, AlterTopic, Command, Outcome};
@@ -90,6 +92,13 @@ pub(crate) fn find_topic<'a>(
     })
 }
 
+/// The configs of a group that sets `own`. As in Kafka, every group has those of all kinds.
+pub(crate) fn group_configs(config: &BrokerConfig, own: &Settings) -> Vec<ConfigDescription> {
+    let mut described = GroupConfig::of_broker(config).describe(own);
+    described.extend(ShareGroupConfig::of_group(config, own).describe(own));
+    described
+}
+
 /// This broker's static config, with the cluster's defaults in place of its own.
 pub(crate) fn static_config(config: &BrokerConfig, image: &MetadataImage) -> BrokerConfig {
     let mut config = config.clone();
@@ -135,7 +144,10 @@ pub(crate) fn kafka_configs(
         number("log.roll.hours", "log.roll.ms", hours("log.roll.ms")),
         number("node.id", "broker.id", config.broker_id.to_string()),
         always("group.consumer.migration.policy", "bidirectional"),
-        always("group.coordinator.rebalance.protocols", "classic,consumer"),
+        always(
+            "group.coordinator.rebalance.protocols",
+            "classic,consumer,share",
+        ),
         view(
             "remote.log.storage.system.enable",
             "remote.log.storage.url",

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use corelog_collections::InsertAll;
 use corelog_coordinator::group::classic::{GroupDescription, GroupState};
+use corelog_coordinator::group::consumer::Partitions;
 use corelog_coordinator::group::coordinator::{Command, Description, ListedGroup, Response};
 use corelog_listener::Access;
 use corelog_listener::groups::{OFFSET_BYTES, call_coordinator, group_id_or_none};
@@ -15,8 +16,8 @@ use corelog_types::{ApiError, GroupId};
 use super::audit::audited;
 use crate::errors::error_code;
 
-/// The maximum size of one OffsetDelete's tombstones, which go in one batch.
-const DELETION_BYTES_MAX: usize = 8 << 20;
+/// The maximum size of the records of one deletion or reset of offsets, which go in one batch.
+const CHANGE_BYTES_MAX: usize = 8 << 20;
 
 /// The groups that the client may see.
 pub(crate) async fn list(access: &Access) -> Result<Vec<ListedGroup>, ApiError> {
@@ -37,17 +38,26 @@ pub(crate) async fn list(access: &Access) -> Result<Vec<ListedGroup>, ApiError> 
 pub(crate) async fn describe(access: &Access, group: &str) -> Result<Response, ApiError> {
     let response = send(access, group, Command::Describe).await?;
     if let Response::Described(Description::Consumer(group)) = &response {
-        let image = access.router().image();
-        let assigned = group
-            .members
-            .iter()
-            .flat_map(|it| [&it.current.assigned, &it.target]);
-        let topics: BTreeSet<_> = assigned.flatten().map(|it| it.topic_id).insert_all();
-        for topic in topics.into_iter().filter_map(|id| image.topic_by_id(id)) {
-            access.check_topic_id(Operation::Describe, topic.id)?;
-        }
+        let members = group.members.iter();
+        check_assigned_topics(
+            access,
+            &mut members.flat_map(|it| [&it.current.assigned, &it.target]),
+        )?;
     }
     Ok(response)
+}
+
+/// Checks that the client may describe the topics that still exist.
+pub(super) fn check_assigned_topics(
+    access: &Access,
+    assignments: &mut dyn Iterator<Item = &Partitions>,
+) -> Result<(), ApiError> {
+    let image = access.router().image();
+    let topics: BTreeSet<_> = assignments.flatten().map(|it| it.topic_id).insert_all();
+    for topic in topics.into_iter().filter_map(|id| image.topic_by_id(id)) {
+        access.check_topic_id(Operation::Describe, topic.id)?;
+    }
+    Ok(())
 }
 
 /// Describes a group of the classic protocol, or one that only has offsets.
@@ -130,9 +140,9 @@ async fn delete_in_steps(access: &Access, group: &str) -> Result<(), ApiError> {
     }
 }
 
-/// Rejects an OffsetDelete that would not fit in a batch. `topics` yields names and partition
-/// counts.
-pub(crate) fn check_deletion<'a>(
+/// Rejects a deletion or reset of offsets that would not fit in a batch. `topics` yields names and
+/// partition counts.
+pub(crate) fn check_batch_size<'a>(
     group: &str,
     topics: impl Iterator<Item = (&'a str, usize)>,
 ) -> Result<(), ApiError> {
@@ -149,12 +159,12 @@ pub(crate) fn check_deletion<'a>(
         }
         bytes += partitions * (group.len() + name.len() + OFFSET_BYTES);
     }
-    if bytes > DELETION_BYTES_MAX {
+    if bytes > CHANGE_BYTES_MAX {
         return Err(ApiError::new(
             ErrorCode::InvalidRequest,
             format!(
-                "the deletion takes {bytes} bytes in the log, at most {DELETION_BYTES_MAX} are allowed: \
-                 delete fewer offsets at a time"
+                "the change takes {bytes} bytes in the log, at most {CHANGE_BYTES_MAX} are allowed: \
+                 name fewer partitions at a time"
             ),
         ));
     }

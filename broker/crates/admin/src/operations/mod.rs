@@ -11,6 +11,7 @@ pub(crate) mod configs;
 pub(crate) mod groups;
 pub(crate) mod partitions;
 pub(crate) mod security;
+pub(crate) mod share_groups;
 pub(crate) mod topics;
 pub(crate) mod transactions;
 

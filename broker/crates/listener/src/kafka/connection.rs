@@ -33,6 +33,7 @@ use super::responses::{Answered, Responses, Running};
 use super::sasl;
 use super::server::Server;
 use super::shard_affinity::ShardAffinity;
+use super::share::OwnedSessions;
 use super::stalled_offsets::StalledOffsets;
 use crate::access::{Access, Throttle};
 use crate::authentication::{Authenticator, Transport};
@@ -67,6 +68,7 @@ pub(super) struct Connection {
     pub(super) outdated_lookups: OutdatedLookups,
     pub(super) stalled_offsets: StalledOffsets,
     pub(super) sessions: RefCell<FetchSessions>,
+    pub(super) share_sessions: OwnedSessions,
     pub(super) affinity: RefCell<ShardAffinity>,
     pub(super) responses: Responses,
     pub(super) sender: Sender,
@@ -98,6 +100,7 @@ impl ProtocolConnection for Connection {
             outdated_lookups: OutdatedLookups::default(),
             stalled_offsets: StalledOffsets::default(),
             sessions: RefCell::default(),
+            share_sessions: OwnedSessions::default(),
         })
     }
 
@@ -142,6 +145,7 @@ impl ProtocolConnection for Connection {
         if !self.flow.is_closing() {
             self.server.record_close(self.peer, &reason);
             self.flow.end(reason);
+            self.share_sessions.wake_waiting_fetch();
         }
     }
 
@@ -191,7 +195,10 @@ impl Connection {
         let Some(limit) = sender::drain_timeout(&**self) else {
             return;
         };
-        if timeout(limit, responding).await.is_ok() && !self.flow.half_close.is_sent() {
+        let is_drained = timeout(limit, responding).await.is_ok();
+        // Other members need not wait for the peer to close its side.
+        drop(self.share_sessions.export());
+        if is_drained && !self.flow.half_close.is_sent() {
             if self.has_sasl_failed.get() {
                 sleep(CLOSE_DELAY_AFTER_SASL_ERROR).await;
             }

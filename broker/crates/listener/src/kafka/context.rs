@@ -16,6 +16,7 @@ use super::fetch_reply::FetchReply;
 use super::nodes::NodeMap;
 use super::produce::PendingProduce;
 use super::server::Server;
+use super::share::ShareReply;
 use crate::access::Access;
 use crate::close::CloseReason;
 use crate::flow::ReadInFlight;
@@ -46,6 +47,7 @@ pub enum Response {
     /// Its outcomes may be incomplete.
     Produce(Box<PendingProduce>),
     Fetch(Box<FetchReply>),
+    Share(Box<ShareReply>),
     Close(Box<CloseReason>),
     /// Send the response, then close the connection.
     Last(Bytes, Box<CloseReason>),

@@ -15,7 +15,7 @@ pub struct Feature {
 }
 
 /// Corelog's feature level, and the features of Kafka 4.4.
-pub fn of(image: &MetadataImage) -> [Feature; 5] {
+pub fn of(image: &MetadataImage) -> [Feature; 6] {
     let feature = |name, versions, effective| Feature {
         name,
         versions,
@@ -32,6 +32,11 @@ pub fn of(image: &MetadataImage) -> [Feature; 5] {
         ),
         feature("group.version", 0..=1, 1),
         feature("metadata.version", 7..=33, 33),
+        feature(
+            "share.version",
+            0..=2,
+            if image.supports_share_groups() { 2 } else { 0 },
+        ),
         // Producers use the KIP-890 protocol only if this is advertised.
         feature("transaction.version", 0..=2, 2),
     ]

@@ -1,7 +1,9 @@
 //! Migrates an established Kafka connection to the shard that [`ShardAffinity`] chooses.
 //!
 //! It migrates between two requests, with none in flight, and keeps its TLS session, login,
-//! throttle and fetch session.
+//! throttle, fetch session and share sessions.
+
+use std::sync::Arc;
 
 use corelog_metadata::shard_of;
 use corelog_protocol::{PartitionIndex, ShardId, TopicId};
@@ -12,6 +14,7 @@ use super::connection::Connection;
 use super::fetch_session::MigratedSession;
 use super::framing::KafkaFraming;
 use super::shard_affinity::ShardAffinity;
+use super::share::SessionSlot;
 use crate::access::Throttle;
 use crate::authentication::MigratedLogin;
 use crate::close::CloseReason;
@@ -26,6 +29,7 @@ struct MigratedState {
     throttle: Option<Throttle>,
     affinity: ShardAffinity,
     fetch_session: Option<MigratedSession>,
+    share_sessions: Vec<Arc<SessionSlot>>,
     half_close: HalfClose,
 }
 
@@ -73,6 +77,7 @@ impl Connection {
             throttle: self.throttle.get(),
             affinity: *self.affinity.borrow(),
             fetch_session: self.sessions.take().export(),
+            share_sessions: self.share_sessions.export(),
             half_close: self.flow.half_close.clone(),
         };
         let migrated = MigratedConnection {
@@ -93,6 +98,7 @@ impl Connection {
         self.access.set_client_id(&state.client_id);
         self.throttle.set(state.throttle);
         self.affinity.replace(state.affinity);
+        self.share_sessions.import(state.share_sessions);
         self.flow.half_close.resume(&state.half_close);
         if let Some(session) = state.fetch_session {
             self.sessions.borrow_mut().import(session, &self.access);

@@ -1,4 +1,4 @@
-//! Leader hints in Produce and Fetch responses (KIP-951), which save the client a metadata refresh.
+//! Leader hints in responses (KIP-951), which save the client a metadata refresh.
 
 use corelog_metadata::MetadataImage;
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};

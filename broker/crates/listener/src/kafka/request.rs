@@ -14,7 +14,8 @@ use super::context::{RequestContext, RequestHead, Response};
 use super::fetch::{self, BegunFetch};
 use super::responses::{Answered, Running};
 use super::{
-    api_versions, groups, list_offsets, metadata, offset_for_leader_epoch, produce, transactions,
+    api_versions, groups, list_offsets, metadata, offset_for_leader_epoch, produce, share,
+    transactions,
 };
 use crate::close::CloseReason;
 use crate::flow::InFlight;
@@ -114,6 +115,10 @@ async fn execute(context: RequestContext) -> Result<Response, CloseReason> {
         KafkaApi::OffsetCommit => groups::commit(&context).await,
         KafkaApi::OffsetFetch => groups::fetch(&context).await,
         KafkaApi::ConsumerGroupHeartbeat => groups::consumer_heartbeat(&context).await,
+        KafkaApi::ShareGroupHeartbeat => Box::pin(share::heartbeat(&context)).await,
+        KafkaApi::ShareFetch | KafkaApi::ShareAcknowledge => {
+            Box::pin(share::fetch_or_acknowledge(context)).await
+        }
         KafkaApi::SaslHandshake | KafkaApi::SaslAuthenticate => {
             unreachable!("handled by the connection")
         }

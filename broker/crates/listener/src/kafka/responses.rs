@@ -193,6 +193,7 @@ impl Responder for Connection {
             let result = match response {
                 Response::Produce(produce) => produce.encode(self, buffer),
                 Response::Fetch(fetched) => fetched.encode(self, buffer),
+                Response::Share(mut reply) => reply.encode(self, buffer),
                 Response::Reply(reply) => {
                     buffer.push_encoded(reply);
                     Ok(())

@@ -138,6 +138,7 @@ impl NodeParts {
         assert_eq!(roles.len(), usize::from(shards), "one role per shard");
         let per_shard = ports.into_iter().zip(endpoints.shards).zip(roles).zip(0..);
         let quota_buckets = Arc::default();
+        let share_sessions = Arc::default();
         let remote_store = Arc::new(RemoteStore::new(Arc::clone(&config), Vec::new()));
         let mut logs_flushed = Vec::new();
         let mut restarts = Vec::new();
@@ -165,6 +166,7 @@ impl NodeParts {
                 images: images.clone(),
                 kafka_nodes: Arc::clone(&kafka_nodes),
                 quota_buckets: Arc::clone(&quota_buckets),
+                share_sessions: Arc::clone(&share_sessions),
                 remote_store: Arc::clone(&remote_store),
                 audit_file: None,
                 exposure: None,

@@ -101,17 +101,19 @@ fn response_to(reply: &HeartbeatReply) -> ConsumerGroupHeartbeatResponse<'_> {
         member_epoch: reply.member_epoch,
         heartbeat_interval_ms: i32::try_from(reply.heartbeat_interval.as_millis())
             .unwrap_or(i32::MAX),
-        assignment: reply.assignment.as_ref().map(|assigned| {
-            let topics = by_topic(assigned).map(|(topic_id, partitions)| TopicPartitions {
-                topic_id,
-                partitions,
-            });
-            Box::new(Assignment {
-                topic_partitions: topics.collect(),
-            })
-        }),
+        assignment: reply.assignment.as_ref().map(assignment),
         ..Default::default()
     }
+}
+
+pub(in crate::kafka) fn assignment(assigned: &Partitions) -> Box<Assignment> {
+    let topics = by_topic(assigned).map(|(topic_id, partitions)| TopicPartitions {
+        topic_id,
+        partitions,
+    });
+    Box::new(Assignment {
+        topic_partitions: topics.collect(),
+    })
 }
 
 /// Groups the sorted set by topic.

@@ -10,7 +10,7 @@ mod offset_commit;
 mod offsets;
 
 pub use consumer::by_topic;
-pub(super) use consumer::heartbeat as consumer_heartbeat;
+pub(super) use consumer::{assignment, heartbeat as consumer_heartbeat};
 pub(super) use find_coordinator::handle as find_coordinator;
 pub(super) use membership::{heartbeat, join, leave, sync};
 pub(super) use offset_commit::{ValidatedOffsets, handle as commit};
@@ -40,7 +40,7 @@ async fn call_coordinator(
 }
 
 /// The client's address in Kafka's format.
-fn client_host(context: &RequestContext) -> String {
+pub(super) fn client_host(context: &RequestContext) -> String {
     format!("/{}", context.connection.peer.ip().to_canonical())
 }
 

@@ -1,0 +1,166 @@
+//! Describes share groups, and describes, resets and deletes their start offsets.
+
+use corelog_coordinator::group::share::{
+    ShareCommand, ShareGroupDescription, ShareOffset, ShareResponse,
+};
+use corelog_listener::Access;
+use corelog_listener::groups::{call_share_group, check_share_groups, group_id};
+use corelog_protocol::{ErrorCode, Offset, PartitionIndex};
+use corelog_security::Operation;
+use corelog_types::{ApiError, TopicPartition};
+
+use super::audit::audited;
+use super::configs::find_topic;
+use super::groups::{check_assigned_topics, check_batch_size};
+
+/// A description also needs the right to the group's assigned topics.
+pub(crate) async fn describe(
+    access: &Access,
+    group: &str,
+) -> Result<ShareGroupDescription, ApiError> {
+    let response = call_share_group(access, group, ShareCommand::Describe).await?;
+    let ShareResponse::Described(described) = response else {
+        unreachable!("unexpected response: {response:?}")
+    };
+    check_assigned_topics(
+        access,
+        &mut described.members.iter().map(|it| &it.assignment),
+    )?;
+    Ok(described)
+}
+
+/// A share group's progress in one partition.
+pub(crate) struct Progress {
+    pub(crate) offset: ShareOffset,
+    /// `None` if the partition's leader does not respond, or the state cannot be read.
+    pub(crate) lag: Option<i64>,
+}
+
+/// The partitions of the topics that the client may see, by topic name and index.
+pub(crate) async fn describe_offsets(
+    access: &Access,
+    group: &str,
+) -> Result<Vec<Progress>, ApiError> {
+    let response = call_share_group(access, group, ShareCommand::DescribeOffsets).await?;
+    let ShareResponse::Offsets(mut offsets) = response else {
+        unreachable!("unexpected response: {response:?}")
+    };
+    offsets.retain(|it| access.may_describe_topic(&it.topic));
+    let partitions = offsets.iter().map(|it| it.partition).collect();
+    let logs = access.router().log_offsets(partitions).await;
+    let progress = offsets.into_iter().zip(logs).map(|(offset, log)| {
+        // Retention may have passed the start offset of a group without members.
+        let lag = log
+            .ok()
+            .and_then(|log| Some(offset.lag(log.end)?.min(log.end.distance_from(log.start))));
+        Progress { offset, lag }
+    });
+    Ok(progress.collect())
+}
+
+/// Collects the new start offsets of one group.
+pub(crate) struct OffsetReset<'a> {
+    access: &'a Access,
+    group: &'a str,
+    topics: Vec<&'a str>,
+    offsets: Vec<(TopicPartition, Offset)>,
+}
+
+impl<'a> OffsetReset<'a> {
+    pub(crate) fn new(access: &'a Access, group: &'a str) -> Self {
+        Self {
+            access,
+            group,
+            topics: Vec::new(),
+            offsets: Vec::new(),
+        }
+    }
+
+    pub(crate) fn add(&mut self, name: &'a str, index: i32, offset: i64) -> Result<(), ApiError> {
+        self.access.check_topic(Operation::Read, name)?;
+        let image = self.access.router().image();
+        let topic = find_topic(&image, name).map_err(|it| unless_unproven(self.access, it))?;
+        if !topic.has_partition(index) {
+            let message = format!("topic `{name}` has no partition {index}");
+            return Err(unless_unproven(
+                self.access,
+                ApiError::new(ErrorCode::UnknownTopicOrPartition, message),
+            ));
+        }
+        let offset = Offset::try_from(offset)
+            .map_err(|error| ApiError::new(ErrorCode::InvalidRequest, error.to_string()))?;
+        let id = TopicPartition {
+            topic_id: topic.id,
+            partition: PartitionIndex::new(index),
+        };
+        self.topics.push(name);
+        self.offsets.push((id, offset));
+        Ok(())
+    }
+
+    /// Creates the group if it does not exist.
+    pub(crate) async fn apply(self) -> Result<(), ApiError> {
+        let (access, group) = (self.access, self.group);
+        check_share_groups(access)?;
+        let what = format!("reset offsets of share group `{}`", group_id(group)?);
+        check_batch_size(group, self.topics.iter().map(|name| (*name, 1)))?;
+        let altering = call_share_group(access, group, ShareCommand::AlterOffsets(self.offsets));
+        audited(access, what, altering).await.map(drop)
+    }
+}
+
+/// Checks that the client may delete a group's offsets of a topic, and that the topic exists.
+pub(crate) fn check_deletable(access: &Access, topic: &str) -> Result<(), ApiError> {
+    access.check_topic(Operation::Read, topic)?;
+    find_topic(&access.router().image(), topic)
+        .map(drop)
+        .map_err(|it| unless_unproven(access, it))
+}
+
+/// An outdated broker does not deny that a topic or partition exists.
+fn unless_unproven(access: &Access, mut error: ApiError) -> ApiError {
+    if access.router().is_unproven_absence(error.code) {
+        error.code = ErrorCode::CoordinatorNotAvailable;
+    }
+    error
+}
+
+/// Returns a result for each topic, unless the group itself is refused.
+pub(crate) async fn delete_offsets(
+    access: &Access,
+    group: &str,
+    topics: &[&str],
+) -> Result<Vec<Result<(), ApiError>>, ApiError> {
+    let what = format!("delete offsets of share group `{}`", group_id(group)?);
+    audited(access, what, async {
+        access.check_group(Operation::Delete, group)?;
+        let mut results = Vec::with_capacity(topics.len());
+        for topic in topics {
+            let result = delete_topic_offsets(access, group, topic).await;
+            let of_topic = [
+                ErrorCode::TopicAuthorizationFailed,
+                ErrorCode::UnknownTopicOrPartition,
+            ];
+            match result {
+                Err(error) if !of_topic.contains(&error.code) => return Err(error),
+                result => results.push(result),
+            }
+        }
+        Ok(results)
+    })
+    .await
+}
+
+async fn delete_topic_offsets(access: &Access, group: &str, topic: &str) -> Result<(), ApiError> {
+    check_deletable(access, topic)?;
+    loop {
+        let command = ShareCommand::DeleteOffsets {
+            topic: topic.to_owned(),
+        };
+        match call_share_group(access, group, command).await? {
+            ShareResponse::OffsetsDeleted { is_complete: true } => return Ok(()),
+            ShareResponse::OffsetsDeleted { is_complete: false } => {}
+            other => unreachable!("unexpected response: {other:?}"),
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! Finds a request's share session, and checks its epoch.
+//!
+//! As in Kafka, a session ends with the connection that opened it, but a request on another
+//! connection may use it. The opening connection owns the session, so its requests do not lock the
+//! broker's index. A request takes the session out of its slot while it runs.
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::HashMap;
+use std::fmt;
+use std::future::poll_fn;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::task::Poll;
+
+use corelog_protocol::ErrorCode;
+use corelog_shard::Router;
+use corelog_shard::share::ShareSession;
+use corelog_types::{ApiError, GroupId, MemberId};
+
+use crate::flow::FlowControl;
+use crate::wake::WakeSlot;
+
+pub(super) const OPENING_EPOCH: i32 = 0;
+pub(super) const CLOSING_EPOCH: i32 = -1;
+
+/// The index of a broker's share sessions, which all shards share.
+#[derive(Default)]
+pub struct ShareSessions(Mutex<HashMap<SessionKey, Weak<SessionSlot>>>);
+
+impl fmt::Debug for ShareSessions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ShareSessions").finish_non_exhaustive()
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct SessionKey {
+    /// With `kafka.shard.listeners`, a member has a session with each node of this broker.
+    pub(super) node: i32,
+    pub(super) group: GroupId,
+    pub(super) member: MemberId,
+}
+
+pub(in crate::kafka) struct SessionSlot {
+    key: SessionKey,
+    index: Arc<ShareSessions>,
+    state: Mutex<State>,
+}
+
+enum State {
+    Idle {
+        session: Box<ShareSession>,
+        next_epoch: i32,
+    },
+    InUse,
+    Ended,
+}
+
+impl SessionSlot {
+    fn has_ended(&self) -> bool {
+        matches!(*lock(&self.state), State::Ended)
+    }
+
+    fn take(self: Arc<Self>, epoch: i32) -> Result<(Box<ShareSession>, SessionGuard), ApiError> {
+        let mut state = lock(&self.state);
+        let previous = match std::mem::replace(&mut *state, State::InUse) {
+            State::Idle {
+                session,
+                next_epoch,
+            } if [next_epoch, OPENING_EPOCH, CLOSING_EPOCH].contains(&epoch) => {
+                drop(state);
+                return Ok((session, SessionGuard(Some(self))));
+            }
+            other => other,
+        };
+        *state = previous;
+        let message = match *state {
+            State::Idle { next_epoch, .. } => {
+                format!("the share session expects epoch {next_epoch}, not {epoch}")
+            }
+            State::InUse => "the share session's previous request is still running".to_owned(),
+            State::Ended => return Err(not_found()),
+        };
+        Err(ApiError::new(ErrorCode::InvalidShareSessionEpoch, message))
+    }
+}
+
+impl Drop for SessionSlot {
+    fn drop(&mut self) {
+        let mut index = lock(&self.index.0);
+        // A newer session may have the key by now.
+        if index
+            .get(&self.key)
+            .is_some_and(|it| it.strong_count() == 0)
+        {
+            index.remove(&self.key);
+        }
+    }
+}
+
+/// Marks a session as in use. Dropping the guard ends the session.
+pub(super) struct SessionGuard(Option<Arc<SessionSlot>>);
+
+impl SessionGuard {
+    /// Keeps the session for the request after that of `epoch`, unless it was replaced meanwhile.
+    pub(super) fn put_back(mut self, session: Box<ShareSession>, epoch: i32) {
+        let slot = self.0.take().expect("only this method empties the guard");
+        let mut state = lock(&slot.state);
+        if matches!(*state, State::InUse) {
+            let next_epoch = epoch.checked_add(1).unwrap_or(1);
+            *state = State::Idle {
+                session,
+                next_epoch,
+            };
+        }
+    }
+}
+
+impl Drop for SessionGuard {
+    fn drop(&mut self) {
+        if let Some(slot) = &self.0 {
+            *lock(&slot.state) = State::Ended;
+        }
+    }
+}
+
+/// The sessions that one connection has opened. It takes one word until it is used.
+#[derive(Default)]
+pub(in crate::kafka) struct OwnedSessions(OnceCell<Box<Owned>>);
+
+#[derive(Default)]
+struct Owned {
+    slots: RefCell<Vec<Arc<SessionSlot>>>,
+    waiting_fetch: WakeSlot,
+}
+
+impl OwnedSessions {
+    /// Takes the session for a request of `epoch`, or opens it.
+    pub(super) fn take(
+        &self,
+        router: &Router,
+        index: &Arc<ShareSessions>,
+        key: &SessionKey,
+        epoch: i32,
+    ) -> Result<(Box<ShareSession>, SessionGuard), ApiError> {
+        let mut slots = self.get().slots.borrow_mut();
+        let own = slots
+            .iter()
+            .find(|it| it.key == *key && !it.has_ended())
+            .cloned();
+        let indexed = || lock(&index.0).get(key).and_then(Weak::upgrade);
+        if epoch != OPENING_EPOCH {
+            return own.or_else(indexed).ok_or_else(not_found)?.take(epoch);
+        }
+        // A member that starts over on the same connection keeps its locks.
+        if let Some(Ok((mut session, guard))) = own.map(|it| it.take(epoch)) {
+            session.forget_all();
+            return Ok((session, guard));
+        }
+        if let Some(replaced) = indexed() {
+            *lock(&replaced.state) = State::Ended;
+        }
+        let session = Box::new(router.open_share_session(key.group.clone())?);
+        let slot = Arc::new(SessionSlot {
+            key: key.clone(),
+            index: Arc::clone(index),
+            state: Mutex::new(State::InUse),
+        });
+        lock(&index.0).insert(key.clone(), Arc::downgrade(&slot));
+        slots.retain(|it| !it.has_ended());
+        slots.push(Arc::clone(&slot));
+        Ok((session, SessionGuard(Some(slot))))
+    }
+
+    /// Completes once the connection is closing. Its task has `flow`'s own waker slot.
+    pub(super) async fn closing(&self, flow: &FlowControl) {
+        poll_fn(|context| {
+            self.get().waiting_fetch.park(context);
+            match flow.is_closing() {
+                true => Poll::Ready(()),
+                false => Poll::Pending,
+            }
+        })
+        .await;
+    }
+
+    pub(in crate::kafka) fn wake_waiting_fetch(&self) {
+        if let Some(owned) = self.0.get() {
+            owned.waiting_fetch.wake();
+        }
+    }
+
+    /// Gives up the sessions. They end unless another connection imports them.
+    pub(in crate::kafka) fn export(&self) -> Vec<Arc<SessionSlot>> {
+        self.0.get().map(|it| it.slots.take()).unwrap_or_default()
+    }
+
+    pub(in crate::kafka) fn import(&self, slots: Vec<Arc<SessionSlot>>) {
+        if !slots.is_empty() {
+            self.get().slots.replace(slots);
+        }
+    }
+
+    fn get(&self) -> &Owned {
+        self.0.get_or_init(Box::default)
+    }
+}
+
+fn not_found() -> ApiError {
+    ApiError::new(
+        ErrorCode::ShareSessionNotFound,
+        "the member has no share session here: a fetch of epoch 0 opens one",
+    )
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
