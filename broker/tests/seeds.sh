@@ -16,6 +16,7 @@
 # - `finite_disks`: full disks
 # - `tiered_topics_keep`, `a_bucket_keeps`: tiered storage, lost objects, cloned clusters
 # - `a_mirror_holds`: mirrors, with two copiers and promotions
+# - `a_share_group_keeps`, `share_groups::scripted`, `share_groups::operations`: share groups
 # - `exactly_once::every_transaction`: transactions
 # - `a_withdrawn_right`: changing users, ACLs and secrets
 # - `logs_follow_each_other`: replication alone

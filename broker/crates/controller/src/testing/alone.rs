@@ -47,18 +47,28 @@ pub async fn start(storage: &Storage, shards: u16) -> Option<(Rc<Node>, Controll
 pub fn first_snapshot(broker: BrokerId, directory: DirectoryId, cluster: &str) -> Vec<u8> {
     let mut simulator = Simulator::new(0);
     let disk = simulator.disk();
+    let storage = || Storage::simulated(disk.clone());
+    simulator.run(async { found(storage(), broker, directory, cluster, 1).await });
+    disk.contents(Path::new(SNAPSHOT)).expect("it was written")
+}
+
+/// Bootstraps `cluster` on an empty disk, like a release whose highest feature level is `level`.
+pub async fn found(
+    storage: Storage,
+    broker: BrokerId,
+    directory: DirectoryId,
+    cluster: &str,
+    level: u16,
+) {
     let member = Member {
         broker,
         directory,
         wants_vote: true,
     };
-    simulator.run(async {
-        let (storage, defaults) = (Storage::simulated(disk.clone()), BrokerDefaults::default());
-        let opened = MetadataStore::open(storage, member, defaults, ByteSize::gib(1)).await;
-        let Ok(Opened::Empty(empty)) = opened else {
-            panic!("the disk is empty");
-        };
-        empty.found(cluster, 1).await.expect("the disk works");
-    });
-    disk.contents(Path::new(SNAPSHOT)).expect("it was written")
+    let defaults = BrokerDefaults::default();
+    let opened = MetadataStore::open(storage, member, defaults, ByteSize::gib(1)).await;
+    let Ok(Opened::Empty(empty)) = opened else {
+        panic!("the disk is empty");
+    };
+    empty.found(cluster, level).await.expect("the disk works");
 }

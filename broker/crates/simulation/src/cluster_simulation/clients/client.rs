@@ -326,6 +326,13 @@ impl Client {
         Some(A::decode(&response.message).unwrap())
     }
 
+    /// Looks the node up once, for a connection of Kafka's protocol.
+    pub(crate) async fn find_anew(&mut self, target: Target) -> Option<Node> {
+        self.coordinators.remove(&target);
+        self.forget_topics();
+        self.find(target).await
+    }
+
     async fn find(&mut self, target: Target) -> Option<Node> {
         if let Some(node) = self.coordinators.get(&target) {
             return Some(*node);

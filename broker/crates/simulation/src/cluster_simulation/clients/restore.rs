@@ -7,6 +7,7 @@ use std::ops::Range;
 use corelog_backup::{BackupError, ClusterStore, LogCopy, Transfer};
 use corelog_protocol::native::{
     DescribeRemoteLogsRequest, DescribeRemoteLogsResponse, FetchResponse, RestoreTopicResponse,
+    ShareStartOffset,
 };
 use corelog_protocol::{ErrorCode, IsolationLevel, Offset, PartitionIndex, Timestamp, TopicId};
 use corelog_remote::{RestoreOptions, RestoredOffsets, TopicPlan, group_commits};
@@ -16,7 +17,7 @@ use super::super::model::{FetchedRecord, PartitionId};
 use super::super::random::pause;
 use super::client::{Client, Target, UNLIMITED_TRIES};
 use super::log::Log;
-use super::{committer, reader};
+use super::{committer, reader, share};
 
 /// The new id and the offsets of each of the old cluster's partitions.
 pub(crate) type Restored = BTreeMap<PartitionId, (PartitionId, Range<Offset>)>;
@@ -53,6 +54,14 @@ pub(crate) async fn restore_all(
         offsets.push(of_topic);
     }
     for (group, commits) in group_commits(&files, &offsets) {
+        if commits[0].is_share_group {
+            let offsets = commits.iter();
+            let offsets =
+                offsets.map(|it| ShareStartOffset::new(it.topic.into(), it.partition, it.offset));
+            let offsets = Vec::from_iter(offsets);
+            while share::reset(client, &offsets).await != Some(ErrorCode::None) {}
+            continue;
+        }
         let (topic, offset) = (ids[commits[0].topic], commits[0].offset);
         let mut known = committer::GROUPS
             .into_iter()

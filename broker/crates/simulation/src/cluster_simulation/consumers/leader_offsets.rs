@@ -65,6 +65,12 @@ impl LeaderOffsets {
         self.0[&(node, partition_id)].epoch
     }
 
+    /// The epoch in which the node believes that it leads the partition.
+    pub(crate) fn current_epoch(&self, node: Node, id: PartitionId) -> Option<LeaderEpoch> {
+        let leadership = self.0.get(&(node, id))?;
+        leadership.ended_at.is_none().then_some(leadership.epoch)
+    }
+
     pub(super) fn leaders(&self) -> impl Iterator<Item = (Node, PartitionId)> {
         let current = self.0.iter().filter(|(_, it)| it.ended_at.is_none());
         current.map(|(key, _)| *key)

@@ -27,6 +27,8 @@ pub(super) struct Partition {
     durabilities: Vec<Durability>,
     /// Compaction may rewrite its batches during the run.
     pub(super) is_compacted: bool,
+    /// It has the gaps of its source.
+    pub(super) is_mirror: bool,
     /// What the newest image records of a tiered partition.
     pub(super) remote: Option<RemoteRange>,
     /// An unclean election was allowed, or asked for.
@@ -111,6 +113,7 @@ impl Partition {
         }
         let has = |name, value| topic.configs.get(name).is_some_and(|it| it == value);
         self.is_compacted |= !topic.internal && has("cleanup.policy", "compact");
+        self.is_mirror = topic.mirror.is_some();
         self.may_be_unclean |= has("unclean.leader.election.enable", "true");
         if let Some(since) = state.recovering_since {
             self.recoveries.insert(state.leader_epoch, since);
@@ -247,6 +250,12 @@ impl Model {
         let has_lost_a_disk = self.has_lost_a_disk_of(partition);
         has_lost_a_disk && partition.was_alone
             || (has_lost_a_disk || partition.may_be_unclean) && !partition.is_lossless()
+    }
+
+    /// The lowest offset from which a permitted loss may have replaced records.
+    pub(crate) fn first_lost_offset(&self, partition_id: PartitionId) -> Option<Offset> {
+        let breaks = &self.partitions.0[&partition_id].history.breaks;
+        breaks.iter().map(|it| it.kept).min()
     }
 
     pub(crate) fn has_lost_some_of(&self, topic: &str) -> bool {
