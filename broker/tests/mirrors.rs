@@ -3,17 +3,21 @@
 use std::collections::BTreeMap;
 
 use corelog_client::{
-    Admin, ClientConfig, CommittedOffset, MirrorAppend, NewMirror, TopicPartition,
+    Admin, ClientConfig, CommittedOffset, MirrorAppend, NewMirror, Producer, ProducerRecord,
+    TopicPartition,
 };
-use corelog_protocol::native::{InitProducerIdRequest, InitProducerIdResponse};
+use corelog_protocol::native::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, InitProducerIdRequest,
+    InitProducerIdResponse,
+};
 use corelog_protocol::record::{BatchBuilder, ProducerStamp, patch_base_offset};
 use corelog_protocol::{
-    Compression, ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId,
-    Sequence, Timestamp, TopicId,
+    Compression, DeleteUntil, ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch,
+    ProducerId, Sequence, Timestamp, TopicId,
 };
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Connect, NewTopicBuilder};
+use crate::harness::{BrokerProcess, Connect, NewTopicBuilder, until};
 
 const SOURCE_EPOCH: LeaderEpoch = LeaderEpoch::new(4);
 const FIRST_EPOCH: LeaderEpoch = LeaderEpoch::new(1_000_004);
@@ -107,6 +111,7 @@ async fn a_mirror_keeps_its_offsets_through_a_kill_and_is_writable_once_promoted
             (expected, FAR + 5)
         );
     }
+    until(|| broker.connect().log_start(copier.id, 0).get() == FAR);
     broker.kill();
 
     let broker = BrokerProcess::start(dir.path(), 1);
@@ -120,6 +125,11 @@ async fn a_mirror_keeps_its_offsets_through_a_kill_and_is_writable_once_promoted
             .unwrap()
             .contains("corelog mirror promote")
     );
+    let deleted = copier
+        .admin
+        .delete_records(&[(partition(), DeleteUntil::HighWatermark)])
+        .await;
+    assert!(format!("{deleted:?}").contains("read-only mirror"));
     copier.promote().await;
     let late = copier.append(FAR + 5, [FAR + 5, FAR + 9], &next).await;
     assert_eq!(late.0, ErrorCode::PolicyViolation);
@@ -128,11 +138,11 @@ async fn a_mirror_keeps_its_offsets_through_a_kill_and_is_writable_once_promoted
         ErrorCode::None
     );
 
-    assert_eq!(connection.log_start(copier.id, 0).get(), FAR);
     let records = connection.read_from_start(copier.id, 0).into_iter();
     let records = Vec::from_iter(records.map(|(offset, value)| (offset.get() - FAR, value.len())));
     assert_eq!(records, [(0, 1), (4, large.len()), (5, 1)]);
-    let mut ends = copier.admin.mirror_ends(&[partition()]).await;
+    let mirrors = copier.admin.mirrors().await.unwrap();
+    let mut ends = copier.admin.mirror_ends(&mirrors).await;
     assert_eq!(ends.remove(&partition()).unwrap().unwrap().get(), FAR + 5);
 }
 
@@ -194,6 +204,7 @@ async fn only_the_same_records_are_a_duplicate_of_a_copied_batch() {
         copier.append(0, [1, 2], &batches).await,
         (ErrorCode::None, 2)
     );
+    until(|| broker.connect().log_start(copier.id, 0).get() == 1);
     copier.promote().await;
     for (sent, expected) in [
         (batch(0, "ours"), (ErrorCode::OutOfOrderSequenceNumber, 0)),
@@ -243,5 +254,65 @@ async fn a_copied_offset_replaces_only_a_copy() {
                 "{group}"
             );
         }
+    }
+}
+
+#[tokio::test]
+async fn a_group_takes_copied_offsets_until_a_member_subscribes_to_the_mirror() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start_with(dir.path(), 1, "offsets.topic.num.partitions = 1");
+    let admin = Copier::new(&broker).await.admin;
+    let committed = CommittedOffset {
+        offset: Offset::ZERO,
+        leader_epoch: None,
+        metadata: String::new(),
+    };
+    let offsets = BTreeMap::from([(partition(), committed)]);
+    admin
+        .mirror_group_offsets("g", &offsets, false)
+        .await
+        .unwrap();
+    for (topic, is_taken) in [("moved", true), ("orders", false)] {
+        let joined: ConsumerGroupHeartbeatResponse =
+            broker.connect().ask(&ConsumerGroupHeartbeatRequest {
+                group: "g".into(),
+                member_id: topic.into(),
+                rebalance_timeout_ms: Some(30_000),
+                topic_names: Some(vec![topic.into()]),
+                owned: Some(Vec::new()),
+                ..Default::default()
+            });
+        assert_eq!(joined.error, ErrorCode::None);
+        let copied = admin.mirror_group_offsets("g", &offsets, false).await;
+        assert_eq!(copied.is_ok(), is_taken, "{copied:?}");
+        admin.alter_group_offsets("g", &offsets).await.unwrap_err();
+    }
+}
+
+/// A trial of the application has left its transactional ids with producer ids that the source uses
+/// too, one of them in an open transaction.
+#[tokio::test]
+async fn an_earlier_transactional_id_gets_a_new_producer_id_when_its_producer_restarts() {
+    let dir = TempDir::new().unwrap();
+    let broker =
+        BrokerProcess::start_with(dir.path(), 1, "transaction.state.log.num.partitions = 1");
+    broker
+        .connect()
+        .create_topic(NewTopicBuilder::new("trial", 1));
+    let start = async |id: &str| {
+        let config = ClientConfig::new().set("bootstrap.servers", broker.native().to_string());
+        Producer::new(&config.set("transactional.id", id))
+            .await
+            .unwrap()
+    };
+    let (_idle, open) = (start("idle").await, start("open").await);
+    open.begin().unwrap();
+    let sent = open.send(ProducerRecord::to("trial").value("a")).await;
+    sent.unwrap().await.unwrap();
+    let admin = Copier::new(&broker).await.admin;
+    for id in ["idle", "open"] {
+        start(id).await;
+        let described = admin.describe_transactions(&[id]).await.remove(0);
+        assert!(described.unwrap().producer_id.get() >= 1 << 40, "{id}");
     }
 }

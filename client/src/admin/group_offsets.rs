@@ -103,8 +103,9 @@ impl Admin {
     /// A higher copied offset stays too, unless `may_lower` is set.
     ///
     /// # Errors
-    /// Those of [`alter_group_offsets`](Self::alter_group_offsets). The client lacks Alter on the
-    /// cluster. Per partition: its topic was not created as a mirror.
+    /// Those of [`alter_group_offsets`](Self::alter_group_offsets), but members matter only if they
+    /// subscribe to one of these topics. The client lacks Alter on the cluster. Per partition:
+    /// its topic was not created as a mirror.
     pub async fn mirror_group_offsets(
         &self,
         group: &str,

@@ -4,9 +4,9 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use corelog_protocol::native::{
-    DecodeError, FetchPartition, FetchRequest, FetchResponse, MirrorsRequest,
+    DecodeError, FetchPartition, FetchRequest, FetchResponse, MirrorsRequest, MirrorsResponse,
 };
-use corelog_protocol::{IsolationLevel, LeaderEpoch, Offset, TopicId};
+use corelog_protocol::{IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicId};
 
 use super::calls::RetrySafety;
 use super::{Admin, AdminError, Mirror, NewMirror, TopicSelector, check_error, missing};
@@ -32,25 +32,25 @@ impl Admin {
         Ok(described.await?.mirrors)
     }
 
-    /// Creates mirrors. A repeat with the same name and source ids succeeds and changes nothing.
+    /// Creates mirrors. A repeat with the same name and source ids succeeds. It changes nothing,
+    /// except that a read-only mirror gets the partitions that it lacks.
     ///
     /// # Errors
     /// The client lacks Alter on the cluster, or `default.api.timeout.ms` expires. Per mirror: the
-    /// topic cannot be created, or its source is this cluster.
+    /// topic cannot be created, or exists and is no mirror of that source.
     pub async fn create_mirrors(
         &self,
         mirrors: &[NewMirror],
         validate_only: bool,
     ) -> Result<Results, AdminError> {
+        const ACTION: &str = "creating mirrors";
         let mut results = Vec::with_capacity(mirrors.len());
         for some in mirrors.chunks(CREATED_PER_REQUEST) {
             let mut request = MirrorsRequest::default();
             (request.to_create, request.validate_only) = (some.to_vec(), validate_only);
-            let names = some.iter().map(|it| it.topic.name.clone()).collect();
-            results.extend(
-                self.change_mirrors("creating mirrors", &request, names)
-                    .await?,
-            );
+            let names = Vec::from_iter(some.iter().map(|it| it.topic.name.clone()));
+            let response = self.call(ACTION, &request, RetrySafety::Idempotent).await?;
+            results.extend(results_of(ACTION, &response, &names)?);
         }
         Ok(results)
     }
@@ -61,21 +61,38 @@ impl Admin {
     /// # Errors
     /// The client lacks Alter on the cluster, or `default.api.timeout.ms` expires. Per topic: it
     /// does not exist, or was not created as a mirror.
-    pub async fn promote_mirrors(&self, topics: &[TopicId]) -> Result<Results, AdminError> {
+    pub async fn promote_mirrors(
+        &self,
+        topics: &[TopicId],
+    ) -> Result<Vec<Result<Mirror, AdminError>>, AdminError> {
+        const ACTION: &str = "promoting mirrors";
         let mut request = MirrorsRequest::default();
         request.to_promote = topics.iter().copied().map(TopicSelector::Id).collect();
-        let names = topics.iter().map(ToString::to_string).collect();
-        self.change_mirrors("promoting mirrors", &request, names)
-            .await
+        let names = Vec::from_iter(topics.iter().map(ToString::to_string));
+        let response = self.call(ACTION, &request, RetrySafety::Idempotent).await?;
+        let results = results_of(ACTION, &response, &names)?.into_iter();
+        let mut described = response.mirrors.into_iter().peekable();
+        let promoted = results.zip(&names).map(|(id, name)| {
+            let id = id?;
+            let mirror = described
+                .next_if(|it| it.id == id)
+                .filter(|it| it.promoted_epoch.is_some());
+            mirror.ok_or_else(|| missing(ACTION, name))
+        });
+        Ok(promoted.collect())
     }
 
-    /// Where the copied records of mirrors end. After a promotion, produced records begin there.
-    /// The result is at least the log start offset. It needs Read on the topics.
+    /// Where the copied records end in each partition of `mirrors`, but at least its log start
+    /// offset. It waits until the leaders know of a `promoted_epoch`, and needs Read on the topics.
     pub async fn mirror_ends(
         &self,
-        partitions: &[TopicPartition],
+        mirrors: &[Mirror],
     ) -> HashMap<TopicPartition, Result<Offset, ConsumeError>> {
-        let queries = Vec::from_iter(partitions.iter().map(|it| (it.clone(), ())));
+        let mut queries = Vec::new();
+        for mirror in mirrors {
+            let partition = |it| TopicPartition::new(&*mirror.name, PartitionIndex::new(it));
+            queries.extend((0..mirror.partitions).map(|it| (partition(it), mirror.promoted_epoch)));
+        }
         query_leaders(
             &self.cluster,
             &CopiedEnd,
@@ -84,25 +101,20 @@ impl Admin {
         )
         .await
     }
+}
 
-    async fn change_mirrors(
-        &self,
-        action: &'static str,
-        request: &MirrorsRequest,
-        names: Vec<String>,
-    ) -> Result<Results, AdminError> {
-        let results = self
-            .call(action, request, RetrySafety::Idempotent)
-            .await?
-            .results;
-        if let Some(name) = names.get(results.len()) {
-            return Err(missing(action, name));
-        }
-        let results = results.iter().zip(&names);
-        let results = results
-            .map(|(it, name)| check_error(it.error, &it.error_message, name).map(|()| it.id));
-        Ok(results.collect())
+fn results_of(
+    action: &'static str,
+    response: &MirrorsResponse,
+    names: &[String],
+) -> Result<Results, AdminError> {
+    if let Some(name) = names.get(response.results.len()) {
+        return Err(missing(action, name));
     }
+    let results = response.results.iter().zip(names);
+    let results =
+        results.map(|(it, name)| check_error(it.error, &it.error_message, name).map(|()| it.id));
+    Ok(results.collect())
 }
 
 /// Fetches like a consumer that has read beyond the copy in the source. The leader answers with the
@@ -110,16 +122,17 @@ impl Admin {
 struct CopiedEnd;
 
 impl LeaderOperation for CopiedEnd {
-    type Query = ();
+    /// The lowest leader epoch that may answer.
+    type Query = Option<LeaderEpoch>;
     type Found = Offset;
     type Request = FetchRequest;
     const ACTION: &'static str = "asking where mirrors end";
 
-    fn request(&self, asked: Vec<PartitionQuery<()>>) -> FetchRequest {
+    fn request(&self, asked: Vec<PartitionQuery<Self::Query>>) -> FetchRequest {
         let partitions = asked.into_iter().map(|asked| FetchPartition {
             topic_id: asked.topic_id,
             partition: asked.partition,
-            leader_epoch: asked.leader_epoch,
+            leader_epoch: asked.leader_epoch.max(asked.query),
             last_fetched_epoch: Some(LeaderEpoch::ZERO),
             fetch_offset: Offset::MAX,
             max_bytes: 1,

@@ -42,10 +42,14 @@ pub(super) async fn handle(
         }
     };
     let results = ClusterAdmin::new(access)?.change_mirrors(command).await;
+    let image = access.router().image();
     for result in results.map_err(command_error)? {
         let (id, error, message) = parts(access, result.map_err(item_error));
         let mut it = MirrorResult::default();
         (it.id, it.error, it.error_message) = (id.unwrap_or_default(), error, message);
+        response
+            .mirrors
+            .extend(image.topic_by_id(it.id).and_then(|it| describe(it)));
         response.results.push(it);
     }
     Ok(response)

@@ -10,11 +10,19 @@ use super::{
     new_partitions, repeated,
 };
 
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Requester {
+    Client,
+    /// A mirror's source has more partitions.
+    Copier,
+}
+
 pub(super) fn add_partitions(
     rules: &ControllerConfig,
     image: &MetadataImage,
     loads: &PlacerInputs,
     topics: &[MorePartitions],
+    requester: Requester,
     validate_only: bool,
 ) -> Decision {
     let repeated = repeated(topics.iter().map(|topic| topic.name.as_str()));
@@ -28,6 +36,19 @@ pub(super) fn add_partitions(
                 return Err(named_twice(&more.name));
             }
             let topic = find(image, &TopicSelector::Name(more.name.clone()))?;
+            if requester == Requester::Client
+                && topic.mirror_epochs().is_some_and(|it| it.is_read_only())
+            {
+                let message = format!(
+                    "topic `{}` is a read-only mirror: add partitions in its source, or promote it",
+                    more.name
+                );
+                return Err(TopicError::named(
+                    &more.name,
+                    ErrorCode::PolicyViolation,
+                    message,
+                ));
+            }
             let record = addition(rules, image, &mut placer, held, topic, more)?;
             held += more.count as usize - topic.partitions.len();
             if !validate_only {

@@ -1,14 +1,15 @@
-//! Creates and promotes mirrors. Both commands can be repeated.
+//! Creates, grows and promotes mirrors. Both commands can be repeated.
 
 use std::collections::HashSet;
 
 use corelog_balance::PlacerInputs;
-use corelog_metadata::command::{NewMirror, Outcome, TopicError, TopicSelector};
+use corelog_metadata::command::{MorePartitions, NewMirror, Outcome, TopicError, TopicSelector};
 use corelog_metadata::{
     MIRROR_LEVEL, MetadataImage, MetadataRecord, Mirror, MirrorEpochs, TopicImage, is_internal,
 };
 use corelog_protocol::{ErrorCode, LeaderEpoch, TopicId};
 
+use super::add_partitions::{Requester, add_partitions};
 use super::create_topics::create_topics;
 use super::features::require_level;
 use super::restore::LEADER_EPOCH_MAX;
@@ -56,8 +57,34 @@ pub(super) fn create(
         let start = random_producer_id_start(image, new_id);
         records.extend(start.map(|next| MetadataRecord::ProducerIdsAllocated { next }));
     }
+    let valid = mirrors.iter().zip(&mut results).filter(|it| it.1.is_ok());
+    let growing = valid.filter_map(|(new, result)| Some((growth(image, new)?, result)));
+    let (more, growing): (Vec<_>, Vec<_>) = growing.unzip();
+    if !more.is_empty() {
+        // The new topics count towards `partitions.max`. A validation has no records that apply.
+        let next = image.apply(&records);
+        let next = next.as_ref().unwrap_or(image);
+        let grown = add_partitions(rules, next, loads, &more, Requester::Copier, false);
+        let Outcome::CreatePartitions(outcomes) = grown.outcome else {
+            unreachable!("the outcome of adding partitions");
+        };
+        for (result, outcome) in growing.into_iter().zip(outcomes) {
+            *result = outcome.and(result.clone());
+        }
+        records.extend(grown.records);
+    }
     let outcome = Outcome::Mirrors(results);
     Decision { records, outcome }.discard_records_if(validate_only)
+}
+
+fn growth(image: &MetadataImage, new: &NewMirror) -> Option<MorePartitions> {
+    let (topic, count) = (image.topic(&new.topic.name)?, new.topic.partitions?);
+    let grows = topic.mirror_epochs()?.is_read_only() && count > topic.partitions.len() as i32;
+    grows.then(|| MorePartitions {
+        name: new.topic.name.clone(),
+        count,
+        assignment: None,
+    })
 }
 
 /// Returns the mirror's id if it exists already.

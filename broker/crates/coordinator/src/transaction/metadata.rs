@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use corelog_metadata::MetadataImage;
+use corelog_metadata::command::ProducerIdBlock;
 use corelog_protocol::{ProducerEpoch, ProducerId, TransactionOutcome, TransactionState};
 use corelog_runtime::Instant;
 use corelog_types::{ProducerIdAndEpoch, TransactionVersion};
@@ -88,9 +89,17 @@ pub(super) struct Transition<'a> {
 pub(super) struct NoProducerIdAvailable;
 
 impl Transition<'_> {
-    fn new_producer(&mut self) -> Result<ProducerIdAndEpoch, NoProducerIdAvailable> {
+    /// Whether another cluster's records here may have the same id: see
+    /// [`ProducerIdBlock::RANDOM_STARTS`].
+    pub(super) fn may_collide(&self, id: ProducerId) -> bool {
+        let random_start = ProducerIdBlock::RANDOM_STARTS.start;
+        id.get() < random_start && self.context.image.next_producer_id.get() >= random_start
+    }
+
+    pub(super) fn new_producer(&mut self) -> Result<ProducerIdAndEpoch, NoProducerIdAvailable> {
+        let spare = self.spare_id.take().filter(|id| !self.may_collide(*id));
         Ok(ProducerIdAndEpoch {
-            id: self.spare_id.take().ok_or(NoProducerIdAvailable)?,
+            id: spare.ok_or(NoProducerIdAvailable)?,
             epoch: self.config.first_epoch,
         })
     }

@@ -100,7 +100,10 @@ impl TransactionMetadata {
         match delay_reason {
             Some(DelayReason::Abort) => return Ok(Response::Done),
             Some(DelayReason::EpochFence(new_owner)) if new_owner == self.current => {
-                return self.complete_init(transition);
+                let needs_new_id = self.last.is_none() && transition.may_collide(new_owner.id);
+                if !needs_new_id || !matches!(self.phase, TxnState::Complete(_)) {
+                    return self.complete_init(transition);
+                }
             }
             _ => {}
         }
@@ -190,6 +193,9 @@ impl TransactionMetadata {
         if self.phase == TxnState::Ongoing {
             self.fence(transition)?;
             transition.stats.fenced += u64::from(expected_producer.is_none());
+        } else if expected_producer.is_none() && transition.may_collide(self.current.id) {
+            // A running producer keeps its id, because the log could not restore its `last`.
+            self.current = transition.new_producer()?;
         } else {
             self.bump_epoch(transition)?;
         }

@@ -39,7 +39,7 @@ impl Partition {
             Err(rejection) => return self.inner.rejected(rejection),
         };
         let left = command.deadline.duration_since(now());
-        match timeout(left, self.delete_before(start)).await {
+        match timeout(left, self.inner.delete_before(start)).await {
             Ok(Ok(())) => Outcome::ok((), self.offsets()),
             Ok(Err(rejection)) => self.inner.rejected(rejection),
             Err(Elapsed) => self.inner.rejected(ApiError::new(
@@ -49,11 +49,13 @@ impl Partition {
             )),
         }
     }
+}
 
-    pub(super) async fn delete_before(&self, start: Offset) -> Result<(), ApiError> {
-        let inner = Rc::clone(&self.inner);
+impl PartitionInner {
+    pub(super) async fn delete_before(self: &Rc<Self>, start: Offset) -> Result<(), ApiError> {
+        let inner = Rc::clone(self);
         let role_generation = inner.replica.borrow().role_generation();
-        let followers_have_it = || self.inner.propose_log_start(start) >= start;
+        let followers_have_it = || self.propose_log_start(start) >= start;
         inner.advance_remote_start(start).await?;
         inner.wait_until(role_generation, followers_have_it).await?;
         // Detached, so that the deletion completes even if the request times out.
@@ -62,25 +64,16 @@ impl Partition {
             let _ = sender.send(inner.move_log_start(start).await);
         })
         .detach();
-        match select(
-            moved,
-            pin!(self.inner.wait_until(role_generation, || false)),
-        )
-        .await
-        {
+        match select(moved, pin!(self.wait_until(role_generation, || false))).await {
             Either::Left((moved, _)) => moved.unwrap_or_else(|_| Err(stopping()))?,
             Either::Right((ended, _)) => ended?,
         }
         // Tiering may have been switched on meanwhile.
-        self.inner.advance_remote_start(start).await?;
+        self.advance_remote_start(start).await?;
         // In a new leader epoch, a follower that still has the records may have joined meanwhile.
-        self.inner
-            .wait_until(role_generation, followers_have_it)
-            .await
+        self.wait_until(role_generation, followers_have_it).await
     }
-}
 
-impl PartitionInner {
     /// Asks the followers to advance their log start offset to `wanted`, and returns the offset
     /// that they have all confirmed. The leader deletes last, so a failover never undoes a visible
     /// deletion.

@@ -31,7 +31,7 @@ impl LeaderEpochs<'_> {
     }
 
     /// Like [`LeaderEpochs::end_of`], but the epochs of a mirror's source end with the copied
-    /// batches. `mirror` is not loaded for a tailing consumer.
+    /// batches. The `Cell` is read late, which spares a tailing consumer a cache miss.
     pub(super) fn end_for_consumer(
         self,
         asked: LeaderEpoch,

@@ -98,9 +98,10 @@ impl<'a> MirrorBatches<'a> {
     }
 
     /// Aborts a transaction whose records are about to be deleted. If it is still open in the
-    /// source, its next batch opens it again.
-    pub(super) fn abort(&mut self, producer: ProducerIdAndEpoch) {
-        if self.end < self.range.deleted_end {
+    /// source, its next batch opens it again. Returns false if no offset is left for the marker.
+    pub(super) fn abort(&mut self, producer: ProducerIdAndEpoch) -> bool {
+        let fits = self.end < self.range.deleted_end;
+        if fits {
             let marker = EndMarker {
                 producer_id: producer.id,
                 producer_epoch: producer.epoch,
@@ -109,6 +110,7 @@ impl<'a> MirrorBatches<'a> {
             };
             self.push(&view(&marker.batch(Timestamp::NONE)), self.end);
         }
+        fits
     }
 
     /// Makes the first batch begin at the log end offset. An empty batch covers the whole gap, so

@@ -3,10 +3,13 @@
 //! An append names the log end offset that it expects, and the partition's writer compares it. So
 //! retries and concurrent copiers change nothing. Followers replicate a mirror like any other log.
 
+use std::rc::Rc;
+use std::time::Duration;
+
 use bytes::Bytes;
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{Acks, ErrorCode, Offset};
-use corelog_runtime::{Elapsed, Instant, now, timeout};
+use corelog_runtime::{Elapsed, Instant, now, oneshot, spawn, timeout};
 use corelog_types::{ApiError, Marker, TopicPartition};
 use futures_util::future::LocalBoxFuture;
 
@@ -21,6 +24,9 @@ use super::request::{Outcome, ProduceCommand, Produced};
 use super::task::with_completions;
 use super::verification::open_transaction;
 use super::{Partition, PartitionInner, SubmittedProduce, reject_failed};
+
+/// A slower deletion continues after the response, which would otherwise delay other partitions.
+const DELETION_WAIT: Duration = Duration::from_millis(100);
 
 /// One partition of a MirrorAppend.
 #[derive(Debug)]
@@ -53,7 +59,13 @@ impl Partition {
                 && self.inner.replica.borrow().leads_mirror()
             {
                 // The outcome shows whether the start has moved, and the next append tries again.
-                drop(timeout(left(), Box::pin(self.delete_before(start))).await);
+                let (inner, left) = (Rc::clone(&self.inner), left());
+                let (done, deleted) = oneshot::channel();
+                spawn(
+                    async move { drop(done.send(timeout(left, inner.delete_before(start)).await)) },
+                )
+                .detach();
+                drop(timeout(DELETION_WAIT, deleted).await);
             }
             match appended {
                 Ok(end) => Outcome::ok(end, self.offsets()),
@@ -105,10 +117,7 @@ impl PartitionInner {
         }
         let mut batches = MirrorBatches::new(&command.batches, range, epoch);
         if range.deleted_end > from {
-            self.log.with_producers(|all| {
-                let open = all.iter().filter_map(open_transaction);
-                open.for_each(|(producer, _)| batches.abort(producer));
-            });
+            self.abort_deleted_transactions(&mut batches);
         }
         let has_predecessor = self.mirror.get().is_some_and(|it| it.first < epoch);
         if has_predecessor && self.with_leader_epochs(|it| it.last_record_epoch()) != Some(epoch) {
@@ -134,6 +143,20 @@ impl PartitionInner {
             }
         };
         self.record_mirrored(from, batches.transactions_end(), bytes, waiting);
+    }
+
+    #[cold]
+    fn abort_deleted_transactions(&self, batches: &mut MirrorBatches<'_>) {
+        let open = (self.log)
+            .with_producers(|all| Vec::from_iter(all.iter().filter_map(open_transaction)));
+        let left = open.iter().filter(|it| !batches.abort(it.0)).count();
+        if left > 0 {
+            tracing::warn!(
+                partition = %self.log.id(),
+                "the source may have deleted the markers of {left} open transactions: if the \
+                 mirror's last stable offset stops, delete the mirror to copy it anew"
+            );
+        }
     }
 
     fn admit_mirrored(&self, range: MirrorRange) -> Result<(), ApiError> {

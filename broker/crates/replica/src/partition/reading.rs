@@ -268,6 +268,13 @@ impl PartitionInner {
                 Err(self.lease_expired())
             }
             Ok(read @ ReadDecision::Read { .. }) => Ok(read),
+            // An append from before the promotion is still moving the end of the copied batches.
+            Ok(_) if self.epoch_start_pending.get() && self.mirror.get().is_some() => {
+                Err(ApiError::new(
+                    ErrorCode::NotLeaderOrFollower,
+                    "the leader is new, and is not ready yet: try again",
+                ))
+            }
             Ok(diverged) => self.check_lease().map(|()| diverged),
             Err(rejection) => Err(self.unless_lease_expired(rejection)),
         }

@@ -69,7 +69,10 @@ fn all_partitions_begin_at_the_first_epoch_and_are_promoted_to_one_new_epoch() {
     let mut fixture = Fixture::for_mirrors();
     let id = fixture.create_mirror(mirror("m", "kafka", 100)).unwrap();
     assert!(ProducerIdBlock::RANDOM_STARTS.contains(&fixture.image.next_producer_id.get()));
-    assert_eq!(fixture.grow_mirror(4), [100; 4]);
+    let mut larger = mirror("m", "kafka", 200);
+    larger.topic.partitions = Some(4);
+    assert_eq!(fixture.create_mirror(larger), Ok(id));
+    assert_eq!(fixture.grow_mirror(5), [100; 4], "only a copier adds any");
     let epochs = vec![(Default::default(), LeaderEpoch::new(105))];
     fixture.apply(&[MetadataRecord::LeaderEpochsRaised { id, epochs }]);
     assert_eq!(fixture.promote("m"), Ok(id));

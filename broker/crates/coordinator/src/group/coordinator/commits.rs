@@ -20,10 +20,10 @@ impl Group {
         scope: &mut GroupContext<'_>,
     ) -> Result<Response, CoordinatorError> {
         let (group_id, context) = (scope.group_id, scope.context);
-        if by.is_anonymous() && self.has_members() {
-            return Err(CoordinatorError::HasMembers(group_id.clone()));
+        match by.is_anonymous() && self.has_members() {
+            true => self.check_copies(group_id, &commits)?,
+            false => self.check_commit(group_id, by, false, context.now)?,
         }
-        self.check_commit(group_id, by, false, context.now)?;
         check_topics(&commits, context.topics)?;
         for commit in commits {
             let offsets = &mut self.offsets;
@@ -51,6 +51,16 @@ impl Group {
             scope.in_transaction.push(record);
         }
         Ok(Response::OffsetsCommitted)
+    }
+
+    /// From outside, a group with members takes only the copied offsets of mirrors that they do not
+    /// read yet.
+    fn check_copies(&self, group_id: &GroupId, commits: &[Commit]) -> Result<(), CoordinatorError> {
+        let are_copies = commits.first().is_some_and(|it| it.copy.is_some());
+        match are_copies.then(|| self.subscribed_topics()).flatten() {
+            Some(read) if !commits.iter().any(|it| read.contains(&it.topic)) => Ok(()),
+            _ => Err(CoordinatorError::HasMembers(group_id.clone())),
+        }
     }
 
     fn check_commit(

@@ -404,7 +404,7 @@ impl Group {
     }
 
     /// The topics that members subscribe to. `None` if classic members' subscriptions are unknown.
-    fn subscribed_topics(&self) -> Option<BTreeSet<String>> {
+    pub(super) fn subscribed_topics(&self) -> Option<BTreeSet<String>> {
         match &self.members {
             Members::None | Members::Share(_) => Some(BTreeSet::new()),
             Members::Consumer(group) => Some(group.subscribed_topics()),

@@ -187,6 +187,12 @@ impl<P> Replica<P> {
         self.check_leads()?;
         self.check_leader_epoch(leader_epoch)?;
         self.check_continues_remote_log()?;
+        if self.leads_mirror() {
+            return Err(ApiError::new(
+                ErrorCode::PolicyViolation,
+                "the topic is a read-only mirror: delete the records in its source, or promote it",
+            ));
+        }
         if !self.deletes {
             return Err(ApiError::new(
                 ErrorCode::PolicyViolation,

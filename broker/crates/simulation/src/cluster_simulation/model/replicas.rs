@@ -41,14 +41,19 @@ impl Replicas {
 fn log_range_of(log: &PartitionLog, partition: &Partition, durability: Durability) -> LogRange {
     // A tiered partition's records are deleted once the metadata says so.
     let remote_start = partition.remote.map_or(Offset::ZERO, |it| it.start);
-    LogRange {
+    let mut range = LogRange {
         start: log.log_start_offset().max(remote_start),
         end: log.end_offset_at(durability),
         epochs: match partition.is_compacted {
             true => Vec::new(),
             false => log.with_epochs(<[_]>::to_vec),
         },
+    };
+    // A log may start in a gap, which in a mirror belongs to the epoch of the next batch.
+    if let Some((_, first)) = range.epochs.first_mut().filter(|_| partition.is_mirror) {
+        *first = range.start.min(*first);
     }
+    range
 }
 
 impl Model {

@@ -7,30 +7,24 @@ use corelog_protocol::native::{
     MirrorAppendPartition, MirrorAppendRequest, MirrorAppendResponse, MirrorOffsetCommitRequest,
     MirrorOffsetCommitResponse,
 };
-use corelog_protocol::{ErrorCode, Offset};
+use corelog_protocol::{ErrorCode, Offset, TopicId};
 
 use super::super::client::{Client, TIMEOUT_MS, Target};
 use super::super::committer;
 use super::source::SOURCE_EPOCH;
 use super::{GROUP, Mirrors, users};
 use crate::cluster_simulation::model::PartitionId;
-use crate::cluster_simulation::random::{once_in, pause, pick};
+use crate::cluster_simulation::random::{any, once_in, pause, pick};
 
-pub(super) async fn copy_records(mirrors: Rc<Mirrors>, mut client: Client) {
+pub(super) async fn copy_records(mirrors: Rc<Mirrors>, mut client: Client, topic: TopicId) {
     let mut ends = BTreeMap::new();
     loop {
-        let id = pick(&mirrors.partitions());
-        for _ in 0..2 {
-            append(
-                &mirrors,
-                &mut client,
-                id,
-                ends.entry(id).or_default(),
-                pick(&[0, 1, 5, 50, 50]),
-            )
-            .await;
+        let id = any(mirrors.partitions().into_iter().filter(|it| it.0 == topic)).unwrap();
+        let (end, most) = (ends.entry(id).or_default(), pick(&[0, 1, 5, 50, 50]));
+        if append(&mirrors, &mut client, id, end, most).await == Some(ErrorCode::OffsetOutOfRange) {
+            append(&mirrors, &mut client, id, end, most).await;
         }
-        pause(1..pick(&[10, 150])).await;
+        pause(1..150).await;
     }
 }
 
@@ -114,6 +108,9 @@ async fn append(
         }
     };
     cluster.model().count(counted);
+    if !matches!(result.error, ErrorCode::None | ErrorCode::OffsetOutOfRange) {
+        return Some(result.error);
+    }
     *end = result.end_offset;
     if mirrors.is_lossless(id) && *end > cluster.model().partitions.committed_end(id) {
         mirrors.fail(id, format!("reports the end {end}, which is not committed"));

@@ -53,7 +53,8 @@ impl Mirrors {
             spawn(users::move_group(this(), client())),
         ];
         for _ in 0..2 {
-            clients.push(spawn(copier::copy_records(this(), client())));
+            let copy = |topic: &TopicId| spawn(copier::copy_records(this(), client(), *topic));
+            clients.extend(self.topics.iter().map(copy));
             clients.push(spawn(copier::copy_offsets(this(), client())));
         }
         if self.cluster.plan.has_moves {

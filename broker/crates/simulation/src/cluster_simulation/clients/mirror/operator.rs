@@ -8,8 +8,8 @@ use corelog_protocol::native::{
 };
 use corelog_protocol::{ErrorCode, ProducerEpoch, TopicId};
 
+use super::super::admin;
 use super::super::client::{Client, Target, UNLIMITED_TRIES};
-use super::super::topics;
 use super::source::TRANSACTIONAL;
 use super::{FIRST_EPOCH, Mirrors};
 use crate::cluster_simulation::model::PartitionId;
@@ -19,7 +19,7 @@ pub(super) async fn run(mirrors: Rc<Mirrors>, mut client: Client) {
     loop {
         pause(50..400).await;
         let id = pick(&mirrors.partitions());
-        let (is_done, counted) = match draw(0..6) {
+        let (is_done, counted) = match draw(0..4) {
             0 => (
                 promote(&mut client, &[id.0]).await,
                 "promotions under faults",
@@ -27,8 +27,11 @@ pub(super) async fn run(mirrors: Rc<Mirrors>, mut client: Client) {
             1 => {
                 let image = mirrors.cluster.model().metadata.newest().unwrap();
                 let name = &image.topic_by_id(id.0).unwrap().name;
-                let error = topics::grow(&mut client, Target::Any, name).await;
-                (error == Some(ErrorCode::None), "partitions added")
+                let request = creation(vec![admin::topic(name, 2, 1, &[])]);
+                (
+                    change(&mut client, 1, &request).await.is_some(),
+                    "partitions added",
+                )
             }
             _ => (
                 abort(&mut client, id).await == Some(ErrorCode::PolicyViolation),
@@ -42,6 +45,12 @@ pub(super) async fn run(mirrors: Rc<Mirrors>, mut client: Client) {
 }
 
 pub(super) async fn create(client: &mut Client, topics: Vec<NewTopic>) -> Vec<TopicId> {
+    change(client, UNLIMITED_TRIES, &creation(topics))
+        .await
+        .unwrap()
+}
+
+fn creation(topics: Vec<NewTopic>) -> MirrorsRequest {
     let mut request = MirrorsRequest::default();
     for topic in topics {
         let mut it = NewMirror::default();
@@ -49,7 +58,7 @@ pub(super) async fn create(client: &mut Client, topics: Vec<NewTopic>) -> Vec<To
             (topic, FIRST_EPOCH, "source".to_owned());
         request.to_create.push(it);
     }
-    change(client, UNLIMITED_TRIES, &request).await.unwrap()
+    request
 }
 
 pub(super) async fn promote(client: &mut Client, topics: &[TopicId]) -> bool {
@@ -70,8 +79,14 @@ async fn change(client: &mut Client, tries: u32, request: &MirrorsRequest) -> Op
         .call(tries, (Target::Any, request, &[]), error_of)
         .await?
         .message;
-    client.expect("a change of mirrors", error_of(&response), &[]);
-    Some(response.results.iter().map(|it| it.id).collect())
+    // Brokers or disk space may be lacking for a new partition.
+    let possible = [
+        ErrorCode::InvalidReplicationFactor,
+        ErrorCode::PolicyViolation,
+    ];
+    client
+        .expect("a change of mirrors", error_of(&response), &possible)
+        .then(|| response.results.iter().map(|it| it.id).collect())
 }
 
 pub(super) async fn abort(client: &mut Client, id: PartitionId) -> Option<ErrorCode> {
