@@ -91,7 +91,7 @@ impl ShardState {
                 parts.mesh_messages,
             ),
             replicas: Replicas::new(parts.mailbox_capacity),
-            share_groups: Box::new(ShareGroups::new(fetch_sessions.memory.clone())),
+            share_groups: Box::new(ShareGroups::new(&fetch_sessions.memory)),
             fetch_sessions,
             coordinators: ShardCoordinators::new(
                 GroupCoordinators::new(parts.coordinators, parts.offsets_topic),

@@ -46,11 +46,13 @@ pub struct AcquiredRange {
 impl SharePartition {
     /// The offset at which a fetch must read; `None` while it could acquire nothing.
     pub fn next_offset(&self) -> Option<Offset> {
-        let offset = match self.runs.iter().find(|run| run.state.is_available()) {
-            Some(run) => Some(run.start),
-            None => (!self.room().is_full()).then(|| self.runs.end()),
-        };
-        offset.map(Offset::new)
+        *self.next_offset.get_or_init(|| {
+            let offset = match self.runs.iter().find(|run| run.state.is_available()) {
+                Some(run) => Some(run.start),
+                None => (!self.room().is_full()).then(|| self.runs.end()),
+            };
+            offset.map(Offset::new)
+        })
     }
 
     /// Whether the records at [`SharePartition::next_offset`] must be delivered without others.

@@ -1,5 +1,6 @@
 //! A share-partition's life apart from fetches and acknowledgements.
 
+use std::cell::OnceCell;
 use std::ops::Range;
 
 use corelog_protocol::Offset;
@@ -17,6 +18,8 @@ pub struct SharePartition {
     pub(super) runs: Runs,
     pub(super) limits: DeliveryLimits,
     revision: Revision,
+    /// Cached until the next change, because every append to the log asks for it.
+    pub(super) next_offset: OnceCell<Option<Offset>>,
 }
 
 /// Consecutive records that wait to be appended to the dead letter topic.
@@ -33,6 +36,7 @@ impl SharePartition {
             runs: stored.decode(limits.deliveries)?,
             limits,
             revision: 0,
+            next_offset: OnceCell::new(),
         };
         partition.configure(limits);
         Ok(partition)
@@ -41,6 +45,7 @@ impl SharePartition {
     /// Applies changed settings. Existing locks keep their deadlines.
     pub fn configure(&mut self, limits: DeliveryLimits) {
         self.limits = limits;
+        self.next_offset.take();
         if !limits.has_dead_letter_topic {
             self.finish_dead_letters(Offset::ZERO..Offset::new(i64::MAX));
         }
@@ -84,12 +89,13 @@ impl SharePartition {
     pub fn truncate(&mut self, end: Offset) {
         if end.get() < self.runs.end() {
             self.runs.truncate(end.get());
+            self.next_offset.take();
             self.revision += 1;
         }
     }
 
-    /// Skips the records that the log has deleted. A locked record can still be acknowledged or
-    /// released, so this must precede every read.
+    /// Skips the records that the log has deleted. A locked record can still be acknowledged. If it
+    /// is released, a later call skips it.
     pub fn skip_below(&mut self, log_start_offset: Offset) {
         let log_start = log_start_offset.get();
         self.change(0..log_start, &|_, state| {
@@ -176,6 +182,7 @@ impl SharePartition {
     /// Applies ascending `changes`. Locking and renewing need no write.
     pub(super) fn apply(&mut self, changes: &[Run]) {
         self.runs.overwrite(changes);
+        self.next_offset.take();
         let is_lock = |run: &Run| matches!(run.state, State::Locked { .. });
         if !changes.iter().all(is_lock) {
             self.revision += 1;

@@ -124,11 +124,13 @@ impl Runs {
             return;
         }
         let before = std::mem::replace(self, Self::new(self.start));
+        self.runs.reserve(before.runs.len() + 2);
         for change in changes {
             self.copy_from(&before, change.start);
             self.push(*change);
         }
         self.copy_from(&before, i64::MAX);
+        self.runs.shrink_to(2 * self.runs.len());
     }
 
     /// Forgets the offsets from `end` on, which may lower the start offset.

@@ -11,7 +11,7 @@ use corelog_log::MemoryWait;
 use corelog_protocol::{ErrorCode, Offset};
 use corelog_replica::partition::{FetchCommand, Fetched, FetchedData, PartitionRead, ReadFrom};
 use corelog_runtime::remote::ReplyReceiver;
-use corelog_runtime::{now, spawn};
+use corelog_runtime::{now, spawn, yield_now};
 use corelog_telemetry::metrics::Sent;
 use corelog_types::{ApiError, TopicPartition};
 
@@ -26,6 +26,9 @@ use crate::fetch::{redirect_if_corrupt, unpin_if_scarce};
 /// How often a partition is read in one turn, while it has only records that are not delivered.
 /// Each read is twice as large as the last.
 const MAX_READS: u32 = 8;
+
+/// Partitions asked before yielding to the shard's other tasks.
+const PARTITIONS_PER_YIELD: usize = 256;
 
 pub(super) struct AcquireRequest {
     pub(super) session: Arc<SessionHandle>,
@@ -68,7 +71,7 @@ pub(super) struct AcquireResult<D = FetchedData> {
 #[derive(Clone, Copy)]
 pub(super) enum Status {
     HasMore,
-    /// Its records got no memory, or need a response of their own.
+    /// Its records got no memory, or must come first in a response.
     Deferred,
     /// It reports when it has records for the session.
     Drained,
@@ -97,6 +100,9 @@ impl AcquireRequest {
             let result = self.ask(router, &asked).await;
             results.push(result.unwrap_or_else(|error| AcquireResult::of(Err(error))));
             self.waits_for_memory = false;
+            if results.len().is_multiple_of(PARTITIONS_PER_YIELD) {
+                yield_now().await;
+            }
         }
         AcquireResponse {
             results,
@@ -124,10 +130,15 @@ impl AcquireRequest {
         min_bytes: usize,
     ) -> Result<AcquireResult, ApiError> {
         let holder = self.session.holder;
-        // Those who wait for the turn may hold memory, so its holder must not wait for memory.
-        let (_turn, room) = match self.waits_for_memory {
-            true => (None, MemoryWait::Awaited),
-            false => (Some(leader.read_turn.acquire(1).await), MemoryWait::IfFree),
+        let deferred = || Ok(AcquireResult::of(Ok(Status::Deferred)));
+        // A fetch that has records waits for nothing, because their locks are running.
+        let may_wait = !self.budget.has_records;
+        let (_turn, room) = match leader.read_turn.try_acquire(1) {
+            // With the turn, fetches would wait for memory one after the other.
+            _ if self.waits_for_memory => (None, MemoryWait::Awaited),
+            None if may_wait => (Some(leader.read_turn.acquire(1).await), MemoryWait::IfFree),
+            None => return deferred(),
+            turn => (turn, MemoryWait::IfFree),
         };
         let mut result = AcquireResult::of(Ok(Status::HasMore));
         for attempt in 0..MAX_READS {
@@ -135,7 +146,7 @@ impl AcquireRequest {
                 leader.partition.check_lease()?;
                 break;
             };
-            if !self.budget.has_records && min_bytes > 1 && leader.bytes_from(from) < min_bytes {
+            if may_wait && min_bytes > 1 && leader.bytes_from(from) < min_bytes {
                 leader.attachments.borrow_mut().enqueue(holder, min_bytes);
                 return Ok(AcquireResult::of(Ok(Status::Short)));
             }
@@ -152,7 +163,9 @@ impl AcquireRequest {
                 room,
                 ..leader.read_command(from, max_bytes.min(limit))
             };
-            let read = leader.read(command).await;
+            let Some(read) = leader.read(command, may_wait).await else {
+                return deferred();
+            };
             if !leader.is_serving() || self.session.is_closed() {
                 return Ok(result);
             }
@@ -169,7 +182,7 @@ impl AcquireRequest {
             }
             if batches.offsets.is_empty() || (self.budget.has_records && leader.is_next_isolated())
             {
-                return Ok(AcquireResult::of(Ok(Status::Deferred)));
+                return deferred();
             }
             result = leader.lock(holder, fetched.data, &batches, &mut self.budget);
             if !result.acquired.is_empty() {
@@ -214,13 +227,14 @@ impl SharePartitionLeader {
         }
     }
 
-    async fn read(&self, command: FetchCommand) -> PartitionRead {
+    async fn read(&self, command: FetchCommand, may_wait: bool) -> Option<PartitionRead> {
         let started = self
             .fetch_handle
             .borrow_mut()
             .try_read(ReadFrom::Leader, &command);
         let read = match started {
             Poll::Ready(read) => read,
+            Poll::Pending if !may_wait => return None,
             Poll::Pending => {
                 // Boxed, so that a read from the disk does not enlarge every fetch's future.
                 let read = Box::pin(self.fetch_handle.borrow().read(
@@ -233,7 +247,7 @@ impl SharePartitionLeader {
         };
         // The handle reports only the download of its last read.
         self.awaited_download.set(None);
-        read
+        Some(read)
     }
 
     /// Skips deleted records. Only a read's error proves that no later leader has them either.

@@ -236,19 +236,30 @@ impl<'a> Fetch<'a> {
     fn fail(&mut self, id: TopicPartition, mut error: ApiError) {
         self.joining.remove(&id);
         let wait = match error.code {
-            ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch => Duration::ZERO,
+            ErrorCode::NotLeaderOrFollower => Duration::ZERO,
             _ => ERROR_WAIT,
         };
         self.deadline = self.deadline.min(self.received_at + wait);
-        // Java's consumer throws at a coordinator's error in a partition.
-        if error.code == ErrorCode::CoordinatorNotAvailable {
-            error.code = ErrorCode::KafkaStorageError;
-        }
+        error.code = code_for_clients(error.code);
         self.outcomes.of(id).fetch_error = Some(error);
     }
 
     fn entry(&mut self, id: TopicPartition) -> &mut Entry {
         let entry = self.session.entries.get_mut(&id);
         entry.expect("a session's partitions do not change during a fetch")
+    }
+}
+
+/// Java's consumer throws at a code that it does not expect for a partition, such as a coordinator's.
+fn code_for_clients(code: ErrorCode) -> ErrorCode {
+    match code {
+        ErrorCode::NotLeaderOrFollower
+        | ErrorCode::FencedLeaderEpoch
+        | ErrorCode::UnknownTopicId
+        | ErrorCode::UnknownTopicOrPartition
+        | ErrorCode::UnknownServerError => code,
+        // The application must learn of these.
+        ErrorCode::CorruptMessage | ErrorCode::GroupIdNotFound => code,
+        _ => ErrorCode::KafkaStorageError,
     }
 }

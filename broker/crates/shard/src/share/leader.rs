@@ -18,8 +18,9 @@ use futures_util::future::select;
 use super::ShareGroups;
 use super::attachments::Attachments;
 use super::batches::ReadSizes;
+use super::dead_letters::DroppedLetters;
 use super::limits::MemoryPermit;
-use super::metrics::Warning;
+use super::metrics::{Warning, log_warning};
 use super::reports::{Report, SessionHandle};
 use super::storing::Writes;
 use crate::Router;
@@ -40,6 +41,7 @@ pub(super) struct SharePartitionLeader {
     pub(super) attachments: RefCell<Attachments>,
     pub(super) writes: Writes,
     pub(super) is_sending_dead_letters: Cell<bool>,
+    pub(super) dropped_letters: Cell<Option<DroppedLetters>>,
     pub(super) fetch_handle: RefCell<FetchHandle>,
     /// Held during a read. Concurrent fetches would all read the records that only one can get.
     pub(super) read_turn: Semaphore,
@@ -48,7 +50,7 @@ pub(super) struct SharePartitionLeader {
     pub(super) read_sizes: Cell<ReadSizes>,
     /// When the task that watches the locks and the leadership wakes next.
     watch_deadline: Cell<Option<Instant>>,
-    must_watch: Notify,
+    wake_watcher: Notify,
     is_unloaded: Cell<bool>,
     memory: RefCell<MemoryPermit>,
 }
@@ -116,11 +118,12 @@ impl SharePartitionLeader {
             attachments: RefCell::default(),
             writes: Writes::default(),
             is_sending_dead_letters: Cell::new(false),
+            dropped_letters: Cell::new(None),
             read_turn: Semaphore::new(1),
             awaited_download: Cell::new(None),
             read_sizes: Cell::default(),
             watch_deadline: Cell::new(None),
-            must_watch: Notify::new(),
+            wake_watcher: Notify::new(),
             is_unloaded: Cell::new(false),
             memory: memory.into(),
         });
@@ -171,7 +174,7 @@ impl SharePartitionLeader {
         for session in self.attachments.take().sessions() {
             self.report(session, error);
         }
-        self.must_watch.notify_waiters();
+        self.wake_watcher.notify_waiters();
         self.writes.wake_writer();
     }
 
@@ -184,6 +187,10 @@ impl SharePartitionLeader {
     pub(super) fn warn(&self, warning: Warning, error: &ApiError) {
         self.groups()
             .warn(&self.router, &self.group, self.id, warning, error);
+    }
+
+    pub(super) fn log_warning(&self, text: &str) {
+        log_warning(&self.router, &self.group, self.id, text);
     }
 
     /// Changes the state if it is loaded, and has the change written.
@@ -211,7 +218,7 @@ impl SharePartitionLeader {
     pub(super) fn watch_locks_from(&self, time: Instant) {
         let end = time + self.config.borrow().record_lock_duration;
         if self.watch_deadline.get().is_none_or(|it| end < it) {
-            self.must_watch.notify_waiters();
+            self.wake_watcher.notify_waiters();
         }
     }
 
@@ -266,8 +273,8 @@ impl SharePartitionLeader {
         }
     }
 
-    /// If there are records, reports to the queued sessions up to the first whose fetch waits. The
-    /// others are busy, and may stay so for minutes.
+    /// If there are records, reports to the queued sessions in order until one fetch is woken. A
+    /// session without a waiting fetch does not count, because its member may be busy for minutes.
     pub(super) fn offer_records(&self) {
         let mut attachments = self.attachments.borrow_mut();
         if attachments.has_queue()
@@ -292,7 +299,7 @@ impl SharePartitionLeader {
     async fn watch(self: Rc<Self>) {
         let mut alarm = Alarm::default();
         while self.is_serving() {
-            let woken = pin!(self.must_watch.notified());
+            let woken = pin!(self.wake_watcher.notified());
             let new_image = pin!(self.router.shard.metadata.changed());
             let config = self.groups().config_of(&self.group, &self.router.image());
             self.change(&mut |state| {
@@ -315,6 +322,14 @@ impl SharePartitionLeader {
     }
 }
 
+/// Tells the log's cache that this reader has gone.
+impl Drop for SharePartitionLeader {
+    fn drop(&mut self) {
+        let unused = FetchHandle::new(&self.partition, Rc::new(Listener(Weak::new())), 0);
+        self.fetch_handle.replace(unused).close();
+    }
+}
+
 struct Listener(Weak<SharePartitionLeader>);
 
 impl FetchListener for Listener {
@@ -322,7 +337,7 @@ impl FetchListener for Listener {
         match self.0.upgrade() {
             Some(leader) if change.invalidates() => {
                 leader.awaited_download.set(None);
-                leader.must_watch.notify_waiters();
+                leader.wake_watcher.notify_waiters();
                 leader.offer_records();
             }
             Some(leader) => leader.offer_records(),

@@ -2,6 +2,8 @@
 //!
 //! That memory is up to half of the memory account's part `fetch_sessions`.
 
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use corelog_protocol::ErrorCode;
@@ -41,66 +43,86 @@ impl SharedCount {
 }
 
 /// One shard's memory for share groups. Nothing waits for it.
-pub(super) struct ShareMemory {
+#[derive(Clone)]
+pub(super) struct ShareMemory(Rc<Usage>);
+
+struct Usage {
     limit: usize,
-    /// One permit a byte.
-    own: Semaphore,
-    of_all_sessions: Semaphore,
+    used: Cell<usize>,
+    /// From the memory of fetch sessions. While any is used, this includes the reserve.
+    held: RefCell<Permit>,
 }
 
 /// Released on drop.
-pub(super) struct MemoryPermit([Permit; 2]);
+pub(super) struct MemoryPermit {
+    memory: ShareMemory,
+    bytes: usize,
+}
 
 impl ShareMemory {
-    pub(super) fn new(of_all_sessions: Semaphore) -> Self {
-        let limit = of_all_sessions.available() / 2;
-        Self {
-            limit,
-            own: Semaphore::new(limit),
-            of_all_sessions,
-        }
+    pub(super) fn new(session_memory: &Semaphore) -> Self {
+        let nothing = session_memory.try_acquire(0).expect("nobody waits for it");
+        Self(Rc::new(Usage {
+            limit: session_memory.available() / 2,
+            used: Cell::new(0),
+            held: RefCell::new(nothing),
+        }))
     }
 
     pub(super) fn limit(&self) -> usize {
-        self.limit
+        self.0.limit
     }
 
     pub(super) fn used(&self) -> usize {
-        self.limit - self.own.available()
+        self.0.used.get()
     }
 
-    /// What [`Self::admit`] leaves free, so that loaded share-partitions can finish their records.
+    /// What neither [`Self::admit`] nor fetch sessions get, so that loaded share-partitions can
+    /// finish their records.
     pub(super) fn reserve(&self) -> usize {
-        self.limit / 4
+        self.limit() / 4
     }
 
     /// Takes memory for one more share-partition, or one more session in it.
     pub(super) fn admit(&self, bytes: usize) -> Result<MemoryPermit, ApiError> {
-        match self.own.available() >= self.reserve() + bytes {
-            true => self.take(bytes),
-            false => Err(out_of_memory()),
-        }
+        let mut permit = self.take(bytes + self.reserve())?;
+        permit.resize(bytes)?;
+        Ok(permit)
     }
 
     pub(super) fn take(&self, bytes: usize) -> Result<MemoryPermit, ApiError> {
-        let take = |limit: &Semaphore| limit.try_acquire(bytes).ok_or_else(out_of_memory);
-        Ok(MemoryPermit([
-            take(&self.own)?,
-            take(&self.of_all_sessions)?,
-        ]))
+        let memory = self.clone();
+        let mut permit = MemoryPermit { memory, bytes: 0 };
+        permit.resize(bytes)?;
+        Ok(permit)
     }
 }
 
 impl MemoryPermit {
+    /// Shrinking never fails.
     pub(super) fn resize(&mut self, bytes: usize) -> Result<(), ApiError> {
-        for permit in &mut self.0 {
-            if bytes < permit.permits() {
-                permit.shrink_to(bytes);
-            } else if bytes > permit.permits() && !permit.try_grow_to(bytes) {
-                return Err(out_of_memory());
-            }
+        let (memory, mut held) = (&self.memory, self.memory.0.held.borrow_mut());
+        let used = memory.used() - self.bytes + bytes;
+        if used > memory.limit() || (used > held.permits() && !held.try_grow_to(used)) {
+            return Err(out_of_memory());
         }
+        let kept = if used == 0 {
+            0
+        } else {
+            used + memory.reserve()
+        };
+        if kept < held.permits() {
+            held.shrink_to(kept);
+        }
+        memory.0.used.set(used);
+        self.bytes = bytes;
         Ok(())
+    }
+}
+
+impl Drop for MemoryPermit {
+    fn drop(&mut self) {
+        let _ = self.resize(0);
     }
 }
 

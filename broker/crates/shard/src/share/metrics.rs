@@ -29,14 +29,29 @@ pub(super) struct ShareMetrics {
     pub(super) dead_letters: Counter,
     pub(super) dead_letters_dropped: Counter,
     /// By [`Warning`].
-    next_warnings: [Cell<Option<Instant>>; 4],
+    warnings: [WarningTimer; 3],
+    pub(super) session_warning: WarningTimer,
+}
+
+/// When a warning may be logged again.
+#[derive(Default)]
+pub(super) struct WarningTimer(Cell<Option<Instant>>);
+
+impl WarningTimer {
+    /// Restarts the timer if it returns true.
+    pub(super) fn is_due(&self) -> bool {
+        let is_due = self.0.get() <= Some(now());
+        if is_due {
+            self.0.set(Some(now() + WARNING_INTERVAL));
+        }
+        is_due
+    }
 }
 
 #[derive(Clone, Copy)]
 pub(super) enum Warning {
     Unavailable,
     DeadLettersDelayed,
-    DeadLettersDropped,
     DeadLetterIncomplete,
 }
 
@@ -71,25 +86,16 @@ impl ShareGroups {
         warning: Warning,
         error: &ApiError,
     ) {
-        let (next, image) = (
-            &self.metrics.next_warnings[warning as usize],
-            router.image(),
-        );
-        let Some(topic) = image
-            .topic_by_id(id.topic_id)
-            .filter(|_| next.get() <= Some(now()))
-        else {
+        let is_deleted = router.image().topic_by_id(id.topic_id).is_none();
+        if is_deleted || !self.metrics.warnings[warning as usize].is_due() {
             return;
-        };
-        next.set(Some(now() + WARNING_INTERVAL));
+        }
         let what = match warning {
             Warning::Unavailable => "a share group cannot use a partition",
             Warning::DeadLettersDelayed => "a share group's dead letters are delayed",
-            Warning::DeadLettersDropped => "a share group's dead letters are dropped",
             Warning::DeadLetterIncomplete => "a dead letter lacks its record's key and value",
         };
-        let (group, partition) = (group.as_str(), format!("{}-{}", topic.name, id.partition));
-        tracing::warn!(?group, %partition, "{what}: {}", error.message);
+        log_warning(router, group, id, &format!("{what}: {}", error.message));
     }
 
     pub(crate) fn add_metrics(&self, snapshot: &mut ShardSnapshot) {
@@ -163,5 +169,12 @@ impl ShareGroups {
                 .gauges
                 .push(("share_sessions", "The broker's share sessions.", sessions));
         }
+    }
+}
+
+pub(super) fn log_warning(router: &Router, group: &GroupId, id: TopicPartition, text: &str) {
+    if let Some(topic) = router.image().topic_by_id(id.topic_id) {
+        let (group, partition) = (group.as_str(), format!("{}-{}", topic.name, id.partition));
+        tracing::warn!(?group, %partition, "{text}");
     }
 }

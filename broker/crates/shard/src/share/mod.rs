@@ -101,7 +101,7 @@ impl Shard {
 
 impl ShareGroups {
     /// `session_memory` is the shard's memory for fetch sessions, all of it free.
-    pub(crate) fn new(session_memory: Semaphore) -> Self {
+    pub(crate) fn new(session_memory: &Semaphore) -> Self {
         Self {
             broker: OnceCell::new(),
             last_session_number: Cell::new(0),

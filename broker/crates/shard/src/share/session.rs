@@ -2,14 +2,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
 
-use corelog_collections::DynSort;
+use corelog_config::ShareGroupConfig;
 use corelog_coordinator::share::Acknowledgement;
 use corelog_metadata::shard_of;
 use corelog_protocol::{ErrorCode, ShardId, TopicId};
-use corelog_runtime::now;
 use corelog_runtime::remote::{self, ReplyReceiver, ReplySender};
+use corelog_runtime::{Instant, now};
 use corelog_types::{ApiError, GroupId, TopicPartition};
 use futures_util::future::LocalBoxFuture;
 
@@ -20,6 +19,9 @@ use super::message::{Request, stopping};
 use super::reports::SessionHandle;
 use super::request::{Outcomes, ShareFetchParams, ShareResponse};
 use crate::Router;
+
+/// How many more partitions a session may have than the cluster: topics may be new, or just deleted.
+const MAX_UNKNOWN_PARTITIONS: usize = 256;
 
 /// Holds nothing of its shard, so it can migrate with its connection. Dropping it on any thread
 /// releases its records.
@@ -34,14 +36,15 @@ pub struct ShareSession {
     /// For each shard that was asked for records. A task there waits for the sender's drop.
     close_signals: Vec<(ShardId, ReplySender<()>)>,
     /// With the offset of the image that it is from.
-    lock_duration: Option<(i64, Duration)>,
+    config: Option<(i64, ShareGroupConfig)>,
+    last_fetch_end: Instant,
     counts: Arc<ShareSessionCounts>,
 }
 
 pub(super) struct Entry {
     /// It is in [`ShareSession::ready`], or will be when the current fetch ends.
     pub(super) is_ready: bool,
-    /// No fetch has asked it yet.
+    /// Its leader has yet to check that the group was not reset.
     pub(super) is_new: bool,
     /// Its records have waited for `min_bytes` during a whole fetch.
     pub(super) is_overdue: bool,
@@ -53,14 +56,21 @@ impl Router {
     pub fn open_share_session(&self, group: GroupId) -> Result<ShareSession, ApiError> {
         let groups = &self.shard.share_groups;
         let broker = groups.broker();
-        let limit = broker.config.group_share_max_share_sessions;
-        if !broker.counts.sessions.increment_below(limit as usize) {
-            return Err(ApiError::new(
-                ErrorCode::ShareSessionLimitReached,
-                format!(
-                    "this broker has {limit} share sessions: raise `group.share.max.share.sessions`"
-                ),
-            ));
+        // A member has a session with each node, and each shard may be advertised as one.
+        let nodes = if broker.config.kafka_shard_listeners {
+            self.shards()
+        } else {
+            1
+        };
+        let limit = broker.config.group_share_max_share_sessions as usize * usize::from(nodes);
+        if !broker.counts.sessions.increment_below(limit) {
+            let cause = format!(
+                "this broker has {limit} share sessions: raise `group.share.max.share.sessions`"
+            );
+            if groups.metrics.session_warning.is_due() {
+                tracing::warn!(group = ?group.as_str(), "a share session is refused: {cause}");
+            }
+            return Err(ApiError::new(ErrorCode::ShareSessionLimitReached, cause));
         }
         groups.last_session_number.update(|it| it + 1);
         let holder =
@@ -71,13 +81,15 @@ impl Router {
             ready: VecDeque::new(),
             forgotten: Vec::new(),
             close_signals: Vec::new(),
-            lock_duration: None,
+            config: None,
+            last_fetch_end: now(),
             counts: Arc::clone(&broker.counts),
         })
     }
 
     /// Applies the acknowledgements, waits until they are durable, and then fetches. The partitions
-    /// of a topic that `check_read` refuses get its error, and stay in the session.
+    /// of a topic that `check_read` refuses get its error, and stay in the session. No
+    /// partition may occur twice in `acknowledgements`.
     ///
     /// Not cancel safe: drop the session with the future.
     pub fn share_request<'a>(
@@ -94,6 +106,7 @@ impl Router {
             let mut left = session.take_forgotten(&acknowledgements);
             if fetch.is_some() {
                 session.deny(check_read, &mut left, &mut outcomes);
+                session.rejoin_if_silent(self, received_at);
             }
             let requests = session.split(self.shards(), acknowledgements, is_renew, left);
             self.acknowledge_on_shards(requests, &mut outcomes).await;
@@ -101,9 +114,10 @@ impl Router {
                 Fetch::new(self, session, params, received_at, &mut outcomes)
                     .run()
                     .await;
+                session.last_fetch_end = now();
             }
             ShareResponse {
-                lock_duration: session.lock_duration(self),
+                lock_duration: session.config(self).record_lock_duration,
                 partitions: outcomes.0.into_values().collect(),
             }
         })
@@ -161,10 +175,18 @@ impl ShareSession {
     /// may not know its topic yet.
     ///
     /// # Errors
-    /// SHARE_SESSION_LIMIT_REACHED, if the broker's sessions have too many partitions.
+    /// SHARE_SESSION_LIMIT_REACHED, if this session or all together have too many partitions.
     pub fn add(&mut self, router: &Router, id: TopicPartition) -> Result<(), ApiError> {
         if self.entries.contains_key(&id) {
             return Ok(());
+        }
+        if self.entries.len()
+            >= router.with_image(|it| it.partition_count()) + MAX_UNKNOWN_PARTITIONS
+        {
+            return Err(ApiError::new(
+                ErrorCode::ShareSessionLimitReached,
+                "the share session has more partitions than the cluster: fetch only assigned ones",
+            ));
         }
         let memory = router.shard.share_groups.memory.limit() * usize::from(router.shards());
         if !self
@@ -266,19 +288,15 @@ impl ShareSession {
     fn split(
         &mut self,
         shards: u16,
-        mut acknowledgements: Vec<(TopicPartition, Vec<Acknowledgement>)>,
+        acknowledgements: Vec<(TopicPartition, Vec<Acknowledgement>)>,
         is_renew: bool,
         forgotten: Vec<TopicPartition>,
     ) -> Vec<(ShardId, AcknowledgeRequest)> {
-        acknowledgements.dyn_sort_by_key(|it| it.0);
         let mut requests = Vec::new();
         for (id, batches) in acknowledgements {
             let request = self.request_for(&mut requests, id, shards);
             request.is_renew = is_renew;
-            match request.partitions.last_mut() {
-                Some((last, earlier)) if *last == id => earlier.extend(batches),
-                _ => request.partitions.push((id, batches)),
-            }
+            request.partitions.push((id, batches));
         }
         for id in forgotten {
             self.request_for(&mut requests, id, shards)
@@ -311,18 +329,29 @@ impl ShareSession {
         }
     }
 
-    fn lock_duration(&mut self, router: &Router) -> Duration {
-        router.with_image(|image| {
-            self.lock_duration.take_if(|it| it.0 != image.offset);
-            let config = || {
-                router
-                    .shard
-                    .share_groups
-                    .config_of(&self.handle.group, image)
-            };
-            let look_up = || (image.offset, config().record_lock_duration);
-            self.lock_duration.get_or_insert_with(look_up).1
-        })
+    /// A silent member may have been removed from its group, which could then be reset.
+    fn rejoin_if_silent(&mut self, router: &Router, time: Instant) {
+        if time.duration_since(self.last_fetch_end) > self.config(router).session_timeout / 2 {
+            for (id, entry) in &mut self.entries {
+                self.ready.extend((!entry.is_ready).then_some(*id));
+                (entry.is_ready, entry.is_new) = (true, true);
+            }
+        }
+    }
+
+    fn config(&mut self, router: &Router) -> &ShareGroupConfig {
+        let (groups, offset) = (
+            &router.shard.share_groups,
+            router.with_image(|it| it.offset),
+        );
+        self.config.take_if(|it| it.0 != offset);
+        let look_up = || {
+            (
+                offset,
+                groups.config_of(&self.handle.group, &router.image()),
+            )
+        };
+        &self.config.get_or_insert_with(look_up).1
     }
 }
 

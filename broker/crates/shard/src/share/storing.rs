@@ -87,9 +87,7 @@ impl SharePartitionLeader {
                 error.code = ErrorCode::NotLeaderOrFollower;
                 self.unload(None);
             }
-            ErrorCode::GroupIdNotFound
-            | ErrorCode::FencedLeaderEpoch
-            | ErrorCode::NotLeaderOrFollower => {
+            ErrorCode::GroupIdNotFound | ErrorCode::NotLeaderOrFollower => {
                 self.unload(Some(&error));
             }
             _ => self.fail(&error),
@@ -147,7 +145,17 @@ impl SharePartitionLeader {
         };
         let mut state = SharePartition::load(&loaded.state, (&*self.config.borrow()).into())
             .map_err(|error| ApiError::new(ErrorCode::UnknownServerError, error.to_string()))?;
-        state.truncate(epoch_end.unwrap_or_else(|| self.partition.log_end_offset()));
+        let (end, revision) = (
+            epoch_end.unwrap_or(self.partition.log_end_offset()),
+            state.revision(),
+        );
+        state.truncate(end);
+        if state.revision() > revision {
+            self.log_warning(&format!(
+                "a share group's state is truncated at offset {end}, because the log lacks the later \
+                 records that it refers to"
+            ));
+        }
         Ok((token, state))
     }
 

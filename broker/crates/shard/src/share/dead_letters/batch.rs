@@ -59,6 +59,7 @@ impl<'a> DeadLetterBatch<'a> {
     }
 
     fn add_copies(&mut self, originals: &[u8]) {
+        // A shard has one such buffer at a time, within the memory account's part `decoders`.
         let max_decompressed = self.source.groups().memory.limit();
         let mut decompressed = Vec::new();
         for batch in split_batches(originals).map_while(Result::ok) {

@@ -1,8 +1,8 @@
 //! Appends a share-partition's dead letters to the group's dead-letter topic (KIP-1191).
 //!
 //! A record first becomes a dead letter in the durable state, and is done only after the append.
-//! So a failover may repeat a dead letter, but loses none. While the topic refuses appends with a
-//! retriable error, its dead letters count against the limit of locks.
+//! So a new leader appends the remaining ones when a member next fetches, and may repeat some. While
+//! the topic refuses appends with a retriable error, its dead letters count against the limit of locks.
 
 mod batch;
 
@@ -31,7 +31,18 @@ const TOPIC_SETTING: &str = "errors.deadletterqueue.group.enable";
 
 /// The pause after a retriable error doubles from the first to the second. Then a warning is logged.
 const MIN_BACKOFF: Duration = Duration::from_millis(20);
-const MAX_BACKOFF: Duration = Duration::from_secs(2);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
+
+/// A share-partition collects its dropped dead letters for this long, and logs them in one line.
+const DROP_LOG_DELAY: Duration = Duration::from_secs(1);
+
+/// Dropped dead letters that are not logged yet.
+#[derive(Clone, Copy)]
+pub(super) struct DroppedLetters {
+    count: i64,
+    first_offset: i64,
+    last_offset: i64,
+}
 
 /// One batch of dead letters for the broker that leads their partition.
 #[derive(Debug, Serialize, Deserialize)]
@@ -88,9 +99,14 @@ impl SharePartitionLeader {
 
     async fn send_dead_letters(self: Rc<Self>) {
         let (metrics, mut backoff) = (&self.groups().metrics, MIN_BACKOFF);
+        let mut sends_singly = false;
         while self.is_serving()
             && let Some((topic, mut letters)) = self.due_dead_letters()
         {
+            if sends_singly {
+                let end = Offset::new(letters[0].offsets.start.get() + 1);
+                keep_below(&mut letters, end);
+            }
             let counter = match self.append_first(&topic, &mut letters).await {
                 Ok(()) => &metrics.dead_letters,
                 Err(error) if error.code.is_retriable() => {
@@ -101,8 +117,13 @@ impl SharePartitionLeader {
                     backoff = MAX_BACKOFF.min(2 * backoff);
                     continue;
                 }
+                // A compacted topic refuses a whole batch for one dead letter without a key.
+                Err(error) if error.code == ErrorCode::InvalidRecord && !sends_singly => {
+                    sends_singly = true;
+                    continue;
+                }
                 Err(error) => {
-                    self.warn(Warning::DeadLettersDropped, &error);
+                    self.log_dropped(&letters, error);
                     &metrics.dead_letters_dropped
                 }
             };
@@ -118,6 +139,33 @@ impl SharePartitionLeader {
         }
         self.is_sending_dead_letters.set(false);
         self.writes.wake_writer();
+    }
+
+    /// Names the offsets, so that the operator can find the records.
+    fn log_dropped(self: &Rc<Self>, letters: &[DeadLetters], cause: ApiError) {
+        let mut dropped = self.dropped_letters.get().unwrap_or(DroppedLetters {
+            count: 0,
+            first_offset: i64::MAX,
+            last_offset: 0,
+        });
+        for DeadLetters { offsets, .. } in letters {
+            dropped.count += offsets.end.distance_from(offsets.start);
+            dropped.first_offset = dropped.first_offset.min(offsets.start.get());
+            dropped.last_offset = dropped.last_offset.max(offsets.end.get() - 1);
+        }
+        if self.dropped_letters.replace(Some(dropped)).is_some() {
+            return;
+        }
+        let leader = Rc::clone(self);
+        let log = async move {
+            sleep(DROP_LOG_DELAY).await;
+            let all = leader.dropped_letters.take().unwrap_or(dropped);
+            leader.log_warning(&format!(
+                "a share group's dead letters are dropped, {} from offset {} to {}: {}",
+                all.count, all.first_offset, all.last_offset, cause.message
+            ));
+        };
+        spawn(log).detach();
     }
 
     /// Appends one batch. Shortens `letters` to those that the result is about.

@@ -89,14 +89,20 @@ fn sessions_and_their_partitions_are_limited_for_the_whole_broker() {
             ErrorCode::ShareSessionLimitReached
         );
 
-        let Member {
-            router,
-            mut session,
-        } = members.pop().unwrap();
-        let refusal =
-            (0..100_000).find_map(|index| session.add(&router, partition_of(&JOBS, index)).err());
+        let fill = |member: &mut Member| {
+            let mut add = |index| {
+                member
+                    .session
+                    .add(&member.router, partition_of(&JOBS, index))
+            };
+            (0..1000).find_map(|index| add(index).err())
+        };
+        let refusal = members.iter_mut().map(fill).reduce(Option::and).unwrap();
+        let sizes = Vec::from_iter(members.iter().map(|it| it.session.partitions().count()));
+        assert_eq!(sizes[0], sizes[1], "one session cannot take all");
+        assert_eq!(sizes.last(), Some(&0));
         assert_eq!(refusal.unwrap().code, ErrorCode::ShareSessionLimitReached);
-        drop(session);
+        drop(members.remove(0));
         open().unwrap().add(&other_shard, FIRST).unwrap();
     });
 }
@@ -121,5 +127,19 @@ fn a_share_partition_without_memory_is_unloaded_and_keeps_its_acknowledgements()
             rest.iter().map(|it| it.1 - it.0 + 1).sum::<i64>(),
             100 - accepted
         );
+    });
+}
+
+#[test]
+fn fetch_sessions_cannot_take_the_memory_that_locks_need() {
+    simulate(async |broker| {
+        broker.produce(FIRST, 40).await;
+        let mut member = broker.member(&[FIRST]);
+        member.fetch(40, SECOND).await;
+        let memory = &broker.shards[owner_of(FIRST)].0.fetch_sessions.memory;
+        let _taken = memory.try_acquire(memory.available()).unwrap();
+        for offset in (0..40).step_by(2) {
+            member.accept(offset, offset).await.unwrap();
+        }
     });
 }

@@ -83,6 +83,33 @@ fn a_new_session_sees_a_reset_although_an_old_one_keeps_the_state_loaded() {
     });
 }
 
+#[test]
+fn a_member_sees_a_reset_from_the_time_when_it_was_paused() {
+    simulate(async |broker| {
+        let mut member = busy_member(broker).await;
+        member.accept(0, 9).await.unwrap();
+        sleep(MINUTE).await;
+        broker.reset(7).await;
+        assert_eq!(member.fetch(10, SECOND).await, [(7, 9, 1)]);
+    });
+}
+
+#[test]
+fn locked_records_do_not_wait_for_the_read_of_another_partition() {
+    simulate(async |broker| {
+        let (mut member, slow) = (broker.member(&all_jobs()), all_jobs()[1]);
+        member.fetch(10, SECOND).await;
+        broker.produce(FIRST, 1).await;
+        broker.produce(slow, 2).await;
+        let groups = &broker.shards[owner_of(slow)].0.share_groups;
+        let leader = groups.leader(&GroupId::new(GROUP), slow).unwrap();
+        let reading = leader.read_turn.try_acquire(1);
+        assert_eq!(member.fetch(10, SECOND).await, [(0, 0, 1)]);
+        drop(reading);
+        assert_eq!(member.fetch(10, SECOND).await, [(0, 1, 1)]);
+    });
+}
+
 /// A restored log may end below the group's restored start offset.
 #[test]
 fn a_start_offset_beyond_the_log_skips_no_later_record() {
