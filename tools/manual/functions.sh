@@ -65,6 +65,13 @@ systemctl() {
         ;;
     "stop corelog") end_process TERM "$(cat /run/service.pid)" ;;
     "restart corelog") systemctl stop corelog && systemctl start corelog ;;
+    "enable --now corelog-mirror")
+        local options
+        read -ra options < <(sed -n 's/^MIRROR_OPTIONS=//p' /etc/corelog/mirror.env)
+        setpriv --reuid corelog --regid corelog --clear-groups corelog mirror run "${options[@]}" &> /run/mirror.log &
+        echo $! > /run/mirror.pid
+        ;;
+    "disable --now corelog-mirror") end_process TERM "$(cat /run/mirror.pid)" ;;
     *) echo "the stand-in for systemctl lacks \`$*\`" && return 1 ;;
     esac
 }
