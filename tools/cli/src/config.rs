@@ -1,5 +1,6 @@
 //! `corelog config`: describes and alters the settings of topics, brokers and groups.
 
+mod group;
 mod owner;
 
 use std::io;
@@ -237,7 +238,7 @@ async fn alter(
 ) -> anyhow::Result<()> {
     match owner {
         Owner::Topic(topic) => alter_topic(admin, topic, &changes).await?,
-        Owner::Group(group) => admin.alter_group_configs(group, &changes).await?,
+        Owner::Group(name) => group::alter(admin, name, &changes).await?,
         Owner::Broker(id) => admin.alter_broker_configs(Some(id), &changes).await?,
         Owner::Cluster => admin.alter_broker_configs(None, &changes).await?,
     }

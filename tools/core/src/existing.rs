@@ -6,7 +6,9 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
-use corelog_client::{Admin, AdminError, ErrorCode, PartitionInfo, TopicDescription, nearest_name};
+use corelog_client::{
+    Admin, AdminError, ErrorCode, PartitionInfo, RequestError, TopicDescription, nearest_name,
+};
 use tokio::sync::OnceCell;
 
 use crate::admin::watched;
@@ -108,7 +110,7 @@ impl<'a> NameCache<'a> {
         nearest_name(group, groups.iter().map(String::as_str))
     }
 
-    /// Adds a suggested name to an unknown-topic or unknown-group error.
+    /// Adds a suggested name to an unknown-topic or unknown-group error, or another remedy.
     async fn explain(&self, error: anyhow::Error) -> anyhow::Error {
         let meant = match error.downcast_ref::<AdminError>() {
             Some(AdminError::Topic { topic, code, .. })
@@ -118,6 +120,13 @@ impl<'a> NameCache<'a> {
             }
             Some(AdminError::Group { group, code, .. }) if *code == ErrorCode::GroupIdNotFound => {
                 self.nearest_group(group).await
+            }
+            Some(AdminError::Request(RequestError::Broker {
+                request: "ShareGroups",
+                code: ErrorCode::UnsupportedVersion,
+                ..
+            })) => {
+                return anyhow!("a broker is too old for share groups and `--group`: upgrade it");
             }
             _ => None,
         };

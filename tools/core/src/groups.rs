@@ -7,6 +7,9 @@ use corelog_client::{
 use corelog_collections::DynSort;
 use futures_util::future::BoxFuture;
 
+/// The only assignor of share groups.
+pub const SHARE_ASSIGNOR: &str = "simple";
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     Consumer(GroupKind),
@@ -100,10 +103,10 @@ impl Description {
         }
     }
 
-    pub fn assignor(&self) -> Option<&str> {
+    pub fn assignor(&self) -> &str {
         match self {
-            Self::Consumer(group) => Some(&group.assignor),
-            Self::Share(_) => None,
+            Self::Consumer(group) => &group.assignor,
+            Self::Share(_) => SHARE_ASSIGNOR,
         }
     }
 }

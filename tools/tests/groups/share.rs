@@ -63,7 +63,7 @@ fn a_share_group_is_listed_described_reset_and_deleted_like_a_consumer_group() {
     refuses(
         &shop,
         "group delete-offsets auditors --topic orders:0",
-        "only whole topics",
+        "only for whole topics",
     );
     says(&shop, "group delete-offsets auditors --topic orders");
     assert_eq!(offsets(), []);
@@ -85,6 +85,11 @@ fn a_group_has_settings_before_it_exists() {
         "config set --group new share.auto.offset.reset=soon",
         "earliest",
     );
+    refuses(
+        &shop,
+        "config unset --group new share.delivery.count.limt",
+        "did you mean",
+    );
     says(&shop, "config unset --group new share.delivery.count.limit");
     assert_eq!(
         says(&shop, "config get --group new share.delivery.count.limit"),
@@ -103,4 +108,26 @@ fn the_console_shows_the_lag_of_a_share_group_and_previews_its_reset() {
     assert_eq!(described["partitions"]["rows"][0]["committed"], "1");
     let preview = console.json("group/reset?name=auditors&topic=orders&to=earliest");
     assert_eq!(preview["back"], json!({ "partitions": 1, "records": "1" }));
+}
+
+#[test]
+fn naming_a_topic_that_takes_no_dead_letters_warns() {
+    let shop = Fixture::open();
+    let warning = |topic: &str| {
+        let setting = format!("errors.deadletterqueue.topic.name={topic}");
+        let output = shop
+            .broker
+            .output(&["config", "set", "--group=new", &setting]);
+        assert!(output.status.success());
+        stderr(&output)
+    };
+    assert!(warning("orders").contains("does not begin with `dlq.`"));
+    assert!(warning("dlq.orders").contains("does not exist"));
+    says(&shop, "topic create dlq.orders");
+    assert!(warning("dlq.orders").contains("lacks"));
+    says(
+        &shop,
+        "config set --topic dlq.orders errors.deadletterqueue.group.enable=true",
+    );
+    assert_eq!(warning("dlq.orders"), "");
 }

@@ -33,7 +33,7 @@ pub(crate) enum GroupCommand {
     },
     /// Delete a group's committed offsets for topics that it is not subscribed to.
     ///
-    /// A share group must be empty, and forgets only whole topics.
+    /// A share group must be empty, and its offsets can be deleted only for whole topics.
     DeleteOffsets {
         /// The group's name.
         group: String,

@@ -60,7 +60,7 @@ struct Member {
 pub(crate) struct Progress {
     pub(crate) topic: String,
     pub(crate) partition: i32,
-    /// A share group's start offset stands here too.
+    /// For a share group, the start offset.
     pub(crate) committed: Option<i64>,
     leader_epoch: Option<i32>,
     metadata: Option<String>,
@@ -142,7 +142,7 @@ pub(crate) async fn progress_of(
     Ok((described, unknown))
 }
 
-/// Like [`progress_of`]. The broker reports the lag, which omits the finished records behind a
+/// Like [`progress_of`]. The broker reports the lag, which omits the finished records above a
 /// start offset.
 async fn share_progress_of(
     admin: &Admin,
@@ -158,13 +158,24 @@ async fn share_progress_of(
             ..Progress::new(partition, None, *end, None)
         }
     }));
-    let unknown = ends.error(&group.group);
+    let unknown = ends.error(&group.group).or_else(|| {
+        let without_lag = offsets
+            .iter()
+            .find(|it| it.committed.is_some() && it.lag.is_none())?;
+        Some(anyhow!(
+            "group {}: the lag of {}-{} is not known: its leader does not respond, or the group's \
+             state is unreadable and needs `corelog group reset-offsets`",
+            group.group,
+            without_lag.topic,
+            without_lag.partition
+        ))
+    });
     let described = Described {
         kind: Kind::Share.name(),
         state: state_name(group.state),
         epoch: group.epoch,
         assignment_epoch: group.epoch,
-        assignor: String::new(),
+        assignor: groups::SHARE_ASSIGNOR.to_owned(),
         coordinator_broker: group.coordinator.0.get(),
         coordinator_shard: group.coordinator.1.get(),
         lag: offsets.iter().map(|it| it.lag).sum(),

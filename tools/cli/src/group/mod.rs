@@ -144,9 +144,7 @@ async fn delete_offsets(
 ) -> anyhow::Result<ExitCode> {
     let found = GroupOffsets::of_existing(admin, group).await?;
     if found.is_share && topics.iter().any(|it| it.partitions.is_some()) {
-        bail!(
-            "group {group} is a share group, which forgets only whole topics: name no partitions"
-        );
+        bail!("offsets of a share group can be deleted only for whole topics: omit the partitions");
     }
     let committed = found.offsets;
     let mut partitions: BTreeSet<TopicPartition> = BTreeSet::new();

@@ -122,7 +122,7 @@ pub(super) async fn describe(
     let body = json!({
         "group": row(&name, group, &latest.history),
         "topics": positions.iter().map(|it| &it.partition.topic).insert_all::<BTreeSet<_>>(),
-        "assignor": described.and_then(Description::assignor),
+        "assignor": described.map(Description::assignor),
         "coordinator": described.map(|it| it.coordinator().0.get()),
         "members": members.map(Value::from_iter),
         "members_error": membership.as_ref().err(),

@@ -60,7 +60,7 @@ pub struct Group {
 #[derive(Clone)]
 pub struct Position {
     pub partition: TopicPartition,
-    /// A share group's start offset stands here too.
+    /// For a share group, the start offset.
     pub committed: Option<Offset>,
     /// The high watermark in the round that fetched `committed`.
     pub end: Option<Offset>,
@@ -255,7 +255,7 @@ impl Group {
             let position = self.position(&partition);
             let committed = position.and_then(|it| it.committed);
             let next = committed.unwrap_or(Offset::ZERO).max(log.log_start_offset);
-            // A share group may have finished records behind its start offset.
+            // A share group may have finished records above its start offset.
             let lag = position.and_then(Position::lag).unwrap_or(u64::MAX);
             let unread = records_between(next, log.high_watermark).min(lag);
             Some((partition, committed, unread))
