@@ -13,6 +13,7 @@ use corelog_security::SecurityChange;
 
 use super::arguments::Security;
 use super::problem::Problem;
+use super::some_of;
 use super::source::Source;
 use super::state::{AclOrigin, Key};
 use super::state_topic::StateTopic;
@@ -25,12 +26,16 @@ pub(super) struct Acls {
     target: HashSet<Acl>,
     /// Why the target would protect the topics less than the source does.
     pub(super) weakness: Option<Problem>,
+    /// The target's `allow.everyone.if.no.acl.found`. Kafka does not reveal its own.
+    pub(super) allows_without_acl: bool,
 }
 
 #[derive(Default)]
 struct Plan {
     create: Vec<Acl>,
     delete: Vec<Acl>,
+    /// Deleted at the source, but not copied, or of a promoted topic.
+    keep: Vec<Acl>,
     /// What the state says once the others are created and deleted.
     origins: Vec<(Acl, Option<AclOrigin>)>,
 }
@@ -56,9 +61,9 @@ impl Acls {
             return Ok(None);
         };
         let target = admin.describe_acls(&AclFilter::default()).await?;
-        let mut weakness = (target.mode != AclMode::Enforce && !listed.is_empty()).then(|| {
+        let mut weakness = (target.mode != AclMode::Enforce).then(|| {
             Problem::new(
-                "the source has ACLs, and this cluster does not enforce them".to_owned(),
+                "the source uses ACLs, and this cluster does not enforce them".to_owned(),
                 "run `corelog acl mode enforce`, or give --security partial to serve the topics \
                  unprotected",
             )
@@ -75,21 +80,22 @@ impl Acls {
                 }
             }
         }
-        let target = target.acls.into_iter().collect();
         Ok(Some(Self {
             source,
-            target,
+            target: target.acls.into_iter().collect(),
             weakness,
+            allows_without_acl: target.allow_if_no_acl,
         }))
     }
 
+    /// Returns a line for each kind of change.
     pub(super) async fn copy(
         &self,
         admin: &Admin,
         state: &StateTopic,
         cluster_id: &str,
         promoted: &HashSet<&str>,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<Vec<String>> {
         // After the listing, so that another copier's ACL is not taken for the target's own.
         state.refresh().await?;
         let plan = self.plan(
@@ -116,7 +122,20 @@ impl Acls {
             Some(origin) => key(acl).set(origin),
             None => key(acl).delete(),
         });
-        state.write(changes.collect()).await
+        state.write(changes.collect()).await?;
+        let mut lines = Vec::new();
+        for (what, acls) in [
+            ("created ACLs", plan.create),
+            ("deleted ACLs", plan.delete),
+            (
+                "these ACLs were deleted at the source, but stay here",
+                plan.keep,
+            ),
+        ] {
+            let acls = Vec::from_iter(acls.iter().map(Acl::to_string));
+            lines.extend((!acls.is_empty()).then(|| format!("{what}: {}", some_of(&acls))));
+        }
+        Ok(lines)
     }
 
     fn plan(&self, origins: &HashMap<Acl, AclOrigin>, promoted: &HashSet<&str>) -> Plan {
@@ -126,7 +145,11 @@ impl Acls {
                 || !promoted.contains(acl.resource_name.as_str())
         };
         let mut plan = Plan::default();
-        for acl in self.source.iter().filter(|it| follows(it)) {
+        let new = Vec::from_iter(self.source.iter().filter(|it| {
+            follows(it) && matches!(origins.get(it), None | Some(AclOrigin::Copying))
+        }));
+        let is_needed = |acl: &Acl| follows(acl) || new.iter().any(|it| restricts(acl, it));
+        for acl in self.source.iter().filter(|it| is_needed(it)) {
             let origin = match origins.get(acl) {
                 Some(AclOrigin::Copied | AclOrigin::Target) => continue,
                 None if self.target.contains(acl) => AclOrigin::Target,
@@ -140,6 +163,8 @@ impl Acls {
         for (acl, origin) in origins.iter().filter(|it| !self.source.contains(it.0)) {
             if *origin != AclOrigin::Target && follows(acl) {
                 plan.delete.push(acl.clone());
+            } else if self.target.contains(acl) {
+                plan.keep.push(acl.clone());
             }
             plan.origins.push((acl.clone(), None));
         }
@@ -152,12 +177,37 @@ impl Acls {
     }
 }
 
+/// Whether `denial`, which names one topic, may take away a part of what `grant` allows.
+fn restricts(denial: &Acl, grant: &Acl) -> bool {
+    let principals = [denial.principal.as_str(), &grant.principal];
+    (denial.permission, grant.permission) == (Permission::Deny, Permission::Allow)
+        && grant.resource_type == ResourceType::Topic
+        && grant.covers(&denial.resource_name)
+        && (principals[0] == principals[1] || principals.contains(&"User:*"))
+}
+
 #[cfg(test)]
 mod tests {
     use corelog_client::security::Operation;
 
     use super::AclOrigin::{Copied, Copying, Target};
     use super::*;
+
+    #[test]
+    fn a_promoted_topic_gets_a_denial_only_with_the_grant_that_it_restricts() {
+        let denial = Acl::deny("User:a", Operation::Read, ResourceType::Topic, "promoted");
+        for (user, is_copied) in [("User:a", true), ("User:*", true), ("User:b", false)] {
+            let grant = Acl::allow(user, Operation::Read, ResourceType::Topic, "*");
+            let acls = Acls {
+                source: [grant, denial.clone()].into(),
+                target: HashSet::new(),
+                weakness: None,
+                allows_without_acl: false,
+            };
+            let plan = acls.plan(&HashMap::new(), &["promoted"].into());
+            assert_eq!(plan.create[0] == denial, is_copied, "{user}");
+        }
+    }
 
     #[test]
     fn an_acl_is_created_once_and_deleted_only_if_it_was_copied() {
@@ -197,6 +247,7 @@ mod tests {
                 source,
                 target,
                 weakness: None,
+                allows_without_acl: false,
             };
             let plan = acls.plan(
                 &HashMap::from_iter(origin.map(|it| (acl, it))),

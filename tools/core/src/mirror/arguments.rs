@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::Context;
 use clap::{Args, Subcommand, ValueEnum};
-use corelog_client::ConfigError;
 use regex::Regex;
 
 use super::settings::target_setting;
@@ -72,6 +72,9 @@ pub struct RunArguments {
     /// Serve /metrics on this address, without authentication.
     #[arg(long, value_name = "IP:PORT")]
     pub http_listen: Option<SocketAddr>,
+    /// Also copy the topics that were promoted and then deleted here, as after a rehearsal.
+    #[arg(long)]
+    pub(super) copy_again: bool,
     /// Only check disk space, settings, batch sizes and ACLs. Exits with 1 if there is a problem.
     #[arg(long)]
     pub dry_run: bool,
@@ -150,11 +153,15 @@ pub(super) struct SourceArguments {
     /// --client-config.
     #[arg(long, value_name = "FILE")]
     source_config: Option<PathBuf>,
+    /// Do not copy the offsets of the groups whose names contain a match. May be repeated.
+    #[arg(long = "exclude-group", value_name = "REGEX")]
+    pub(super) excluded_groups: Vec<Regex>,
 }
 
 impl SourceArguments {
-    pub(super) fn open(&self) -> Result<Source, ConfigError> {
+    pub(super) fn open(&self) -> anyhow::Result<Source> {
         Source::new(&self.source, self.source_config.as_deref())
+            .context("--source or --source-config is wrong")
     }
 }
 

@@ -1,17 +1,18 @@
 //! Copies the committed offsets of the source's groups.
 //!
-//! A group has *moved* once it has members in the target, or has committed there. The coordinator
-//! leaves such a group's offsets alone, whatever a copier sends.
+//! A group has *moved* once it consumes the topic in the target, or has committed there. The
+//! coordinator leaves such a group's offsets alone, whatever a copier sends.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use anyhow::Context;
 use corelog_client::{
     Admin, AdminError, CommittedOffset, ErrorCode, Mirror, Offset, TopicPartition,
 };
+use corelog_collections::InsertAll;
 use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, stream};
+use regex::Regex;
 
 use super::source::Source;
 use super::source::groups::SourceGroup;
@@ -20,19 +21,22 @@ use super::source::groups::SourceGroup;
 const CONCURRENT_GROUPS: usize = 8;
 
 type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
+pub(super) type GroupsByTopic = HashMap<Arc<str>, Vec<String>>;
 
 pub(super) struct GroupCopy<'a> {
     pub(super) source: &'a Source,
     pub(super) admin: &'a Admin,
     /// The mirrors by name, with the end of each partition's copied records, where that is known.
     pub(super) mirrors: HashMap<Arc<str>, (Mirror, Vec<Option<Offset>>)>,
+    pub(super) excluded: &'a [Regex],
     pub(super) require_stable: bool,
 }
 
 #[derive(Default)]
 pub(super) struct CopiedGroups {
-    /// The groups that have moved, by topic.
-    pub(super) moved: HashMap<Arc<str>, Vec<String>>,
+    pub(super) moved: GroupsByTopic,
+    /// The mirrors in which each group has offsets at the source.
+    pub(super) topics: HashMap<String, Vec<Arc<str>>>,
     pub(super) failed: Vec<(SourceGroup, anyhow::Error)>,
 }
 
@@ -46,39 +50,82 @@ enum Decision {
 }
 
 impl GroupCopy<'_> {
-    pub(super) fn run(&self, groups: Vec<SourceGroup>) -> LocalBoxFuture<'_, CopiedGroups> {
+    pub(super) fn run(&self, mut groups: Vec<SourceGroup>) -> LocalBoxFuture<'_, CopiedGroups> {
+        groups.retain(|it| self.includes(&it.id));
         Box::pin(async move {
-            let copying = stream::iter(groups).map(|it| async move { (self.copy(&it).await, it) });
+            let copying = stream::iter(groups).map(|group| async move {
+                let copying = async {
+                    let offsets = self.read_source(&group).await?;
+                    anyhow::Ok((self.copy(&group, &offsets).await?, offsets))
+                };
+                (copying.await, group)
+            });
             let mut copying = copying.buffer_unordered(CONCURRENT_GROUPS);
             let mut copied = CopiedGroups::default();
             while let Some((result, group)) = copying.next().await {
-                match result
-                    .with_context(|| format!("cannot copy the offsets of group {}", group.id))
-                {
-                    Ok(topics) => {
-                        for topic in topics {
-                            let moved = copied.moved.entry(topic).or_default();
-                            if let Err(place) = moved.binary_search(&group.id) {
-                                moved.insert(place, group.id.clone());
-                            }
-                        }
+                match result {
+                    Ok((moved, offsets)) => copied.add(group.id, moved, offsets),
+                    Err(error) => {
+                        let what = format!(
+                            "cannot copy the offsets of group {} (--exclude-group leaves it out)",
+                            group.id
+                        );
+                        copied.failed.push((group, error.context(what)));
                     }
-                    Err(error) => copied.failed.push((group, error)),
                 }
             }
             copied
         })
     }
 
+    fn includes(&self, group: &str) -> bool {
+        !self.excluded.iter().any(|it| it.is_match(group))
+    }
+
+    /// The groups with copied offsets that the source no longer has, by topic. They are not
+    /// deleted, because the source also omits what its user may not see.
+    pub(super) async fn stale(
+        &self,
+        at_source: &HashMap<String, Vec<Arc<str>>>,
+    ) -> anyhow::Result<GroupsByTopic> {
+        let mut stale = GroupsByTopic::new();
+        for group in self
+            .admin
+            .list_groups()
+            .await?
+            .into_iter()
+            .map(|it| it.group)
+            .filter(|it| self.includes(it))
+        {
+            for (TopicPartition { topic, .. }, offset) in self.admin.group_offsets(&group).await? {
+                if self
+                    .mirrors
+                    .get(&topic)
+                    .is_some_and(|it| it.0.is_copied(offset.leader_epoch))
+                    && at_source
+                        .get(&group)
+                        .is_none_or(|it| it.binary_search(&topic).is_err())
+                {
+                    insert(&mut stale, topic, &group);
+                }
+            }
+        }
+        Ok(stale)
+    }
+
     /// Returns the topics in which the group has moved.
-    async fn copy(&self, group: &SourceGroup) -> anyhow::Result<Vec<Arc<str>>> {
-        let (at_source, mut moved) = (self.read_source(group).await?, Vec::new());
+    async fn copy(
+        &self,
+        group: &SourceGroup,
+        at_source: &Offsets,
+    ) -> anyhow::Result<Vec<Arc<str>>> {
+        let mut moved = Vec::new();
         if at_source.is_empty() {
             return Ok(moved);
         }
         let at_target = self.admin.group_offsets(&group.id).await?;
         let (mut set, mut lower) = (Offsets::new(), Offsets::new());
-        for (partition, offset) in &at_source {
+        for (partition, offset) in at_source {
             let (mirror, ends) = &self.mirrors[&partition.topic];
             let Some(Some(end)) = ends.get(partition.partition.get() as usize) else {
                 continue;
@@ -100,24 +147,41 @@ impl GroupCopy<'_> {
             });
         }
         for (offsets, may_lower) in [(set, false), (lower, true)] {
-            if offsets.is_empty() {
+            if offsets.is_empty() || self.commit(group, &offsets, may_lower).await? {
                 continue;
             }
-            match self
-                .admin
-                .mirror_group_offsets(&group.id, &offsets, may_lower)
-                .await
-            {
-                Err(AdminError::Group {
-                    code: ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup,
-                    ..
-                }) => {
-                    moved.extend(offsets.into_keys().map(|it| it.topic));
+            for of_topic in Vec::from_iter(offsets).chunk_by(|a, b| a.0.topic == b.0.topic) {
+                if !self
+                    .commit(group, &of_topic.iter().cloned().insert_all(), may_lower)
+                    .await?
+                {
+                    moved.push(Arc::clone(&of_topic[0].0.topic));
                 }
-                outcomes => outcomes?.into_values().collect::<Result<(), _>>()?,
             }
         }
         Ok(moved)
+    }
+
+    /// Returns false if a member in the target subscribes to one of the topics.
+    async fn commit(
+        &self,
+        group: &SourceGroup,
+        offsets: &Offsets,
+        may_lower: bool,
+    ) -> Result<bool, AdminError> {
+        let outcomes = Box::pin(
+            self.admin
+                .mirror_group_offsets(&group.id, offsets, may_lower),
+        )
+        .await;
+        match outcomes.and_then(|it| it.into_values().collect()) {
+            Ok(()) => Ok(true),
+            Err(AdminError::Group {
+                code: ErrorCode::UnknownMemberId,
+                ..
+            }) => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     async fn read_source(&self, group: &SourceGroup) -> anyhow::Result<Offsets> {
@@ -132,6 +196,25 @@ impl GroupCopy<'_> {
             }
         }
         Ok(offsets)
+    }
+}
+
+impl CopiedGroups {
+    fn add(&mut self, group: String, moved: Vec<Arc<str>>, at_source: Offsets) {
+        for topic in moved {
+            insert(&mut self.moved, topic, &group);
+        }
+        let mut topics = Vec::from_iter(at_source.into_keys().map(|it| it.topic));
+        topics.dedup();
+        topics.shrink_to_fit();
+        self.topics.insert(group, topics);
+    }
+}
+
+fn insert(groups: &mut GroupsByTopic, topic: Arc<str>, group: &String) {
+    let groups = groups.entry(topic).or_default();
+    if let Err(place) = groups.binary_search(group) {
+        groups.insert(place, group.clone());
     }
 }
 

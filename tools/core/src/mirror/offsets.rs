@@ -94,7 +94,7 @@ pub(super) fn copied_ends<'a>(admin: &'a Admin, mirrors: &[Mirror]) -> LocalBoxF
     for mirror in mirrors {
         match mirror.promoted_epoch {
             None => read_only.extend(partitions_of(mirror).map(|it| (it, OffsetQuery::Latest))),
-            Some(_) => promoted.extend(partitions_of(mirror)),
+            Some(_) => promoted.push(mirror.clone()),
         }
     }
     Box::pin(async move {

@@ -13,9 +13,9 @@ use super::acls::{Acls, not_copied};
 use super::arguments::{RunArguments, Security};
 use super::problem::Problem;
 use super::settings::{TOPICS_PER_REQUEST, TopicSettings};
-use super::some_of;
 use super::source::Source;
 use super::source::metadata::{SourceMetadata, SourceTopic};
+use super::{STATE_TOPIC, some_of};
 use crate::output::TextWriter;
 
 const REQUEST_LIMIT: &str = "socket.request.max.bytes";
@@ -51,9 +51,10 @@ impl Preflight {
         arguments: &RunArguments,
         metadata: &SourceMetadata,
     ) -> anyhow::Result<Self> {
+        let own_topics = admin.list_topics().await?;
         // Two clusters may have been given the same id, but their topics' ids differ.
         if admin.describe_cluster().await?.cluster_id == metadata.cluster_id
-            && let Some(own) = admin.list_topics().await?.first()
+            && let Some(own) = own_topics.first()
             && metadata.topics.iter().any(|it| it.id == Some(own.id))
         {
             bail!(
@@ -89,6 +90,14 @@ impl Preflight {
         if topics.is_empty() && promoted.is_empty() {
             let problem = "the source has no topic to copy; check --topic, and the rights of the source's user";
             check.result.problems.push(problem.to_owned());
+        }
+        if mirrors.iter().any(|it| it.promoted_epoch.is_none())
+            && own_topics.iter().all(|it| it.name != STATE_TOPIC)
+        {
+            check.result.problems.push(format!(
+                "{STATE_TOPIC} was deleted, so the copier cannot tell whether the source has lost \
+                 records that are copied already; if it may have, delete those mirrors"
+            ));
         }
         check.acls().await;
         if let Err(error) = check.topics(&topics).await {
@@ -146,10 +155,13 @@ fn check_source(
 impl Check<'_> {
     async fn acls(&mut self) {
         let security = self.arguments.security;
-        match Acls::list(self.source, self.admin, security)
-            .await
-            .map(|it| it?.weakness)
-        {
+        let listed = Acls::list(self.source, self.admin, security).await;
+        if matches!(&listed, Ok(Some(it)) if it.allows_without_acl) {
+            let note = "allow.everyone.if.no.acl.found opens every topic without an ACL here; \
+                check that the source has that setting too";
+            self.result.notes.push(note.to_owned());
+        }
+        match listed.map(|it| it?.weakness) {
             Ok(None) => {}
             Ok(Some(weakness)) if security == Security::Partial => {
                 self.result.notes.push(weakness.what)

@@ -16,6 +16,8 @@ use crate::args::Setting;
 pub(super) const TOPICS_PER_REQUEST: usize = 200;
 /// The source's leader epochs must stay below the mirror's, however long it is copied.
 const EPOCH_DISTANCE: i32 = 1_000_000;
+/// A first copy, or a repair of the copier, may well take this long.
+const SHORT_DELETE_RETENTION_MS: Millis = 3_600_000;
 
 /// These are set on every mirror, so that no broker's default ever deletes its records.
 const ALWAYS_SET: [&str; 3] = ["cleanup.policy", "retention.ms", "retention.bytes"];
@@ -53,6 +55,15 @@ impl TopicSettings {
                     settings.add(name, &difference.value, difference.source);
                 }
             }
+        }
+        if let Some(millis) = settings
+            .delete_retention()
+            .filter(|it| *it < SHORT_DELETE_RETENTION_MS)
+        {
+            settings.notes.push(format!(
+                "delete.retention.ms is only {millis}, and the mirror may stop if the copier is \
+                 behind for longer; raise it at the source"
+            ));
         }
         settings
     }

@@ -23,6 +23,8 @@ pub(super) struct State {
     pub(super) mirrors: HashMap<TopicId, MirrorState>,
     /// By the source's cluster id and the topic's name.
     pub(super) refusals: BTreeMap<(String, String), Refusal>,
+    /// The source's id of each topic that was promoted, likewise. It outlasts the mirror.
+    pub(super) promoted: BTreeMap<(String, String), TopicId>,
     /// By the source's cluster id.
     pub(super) acls: HashMap<String, HashMap<Acl, AclOrigin>>,
 }
@@ -43,6 +45,7 @@ pub(super) enum Key {
     Skipped(TopicId, PartitionIndex),
     Epoch(TopicId, PartitionIndex, Offset),
     Refusal(String, String),
+    Promoted(String, String),
     Acl(String, Acl),
 }
 
@@ -135,6 +138,7 @@ impl State {
                 self.edit(id, &|it| put(&mut it.epochs, (index, offset), value));
             }
             Some(Key::Refusal(cluster, topic)) => put(&mut self.refusals, (cluster, topic), value),
+            Some(Key::Promoted(cluster, topic)) => put(&mut self.promoted, (cluster, topic), value),
             Some(Key::Acl(cluster, acl)) => {
                 let acls = self.acls.entry(cluster).or_default();
                 match decode(value) {
@@ -151,6 +155,12 @@ impl State {
         if mirror.keys(id).next().is_none() {
             self.mirrors.remove(&id);
         }
+    }
+
+    pub(super) fn was_promoted(&self, cluster_id: &str, topic: &str, source_id: TopicId) -> bool {
+        self.promoted
+            .get(&(cluster_id.to_owned(), topic.to_owned()))
+            == Some(&source_id)
     }
 
     pub(super) fn report(&self, id: TopicId) -> Option<&Report> {
@@ -253,6 +263,7 @@ mod tests {
                 Key::Skipped(_, index) => key.set(&mirror.skipped[index]),
                 Key::Epoch(_, index, offset) => key.set(&mirror.epochs[&(*index, *offset)]),
                 Key::Refusal(..) => key.set(&state.refusals.values().next()),
+                Key::Promoted(..) => key.set(&state.promoted.values().next()),
                 Key::Acl(cluster, acl) => key.set(&state.acls[cluster][acl]),
             };
             let line = [change.key, change.value.unwrap_or_default()].join(&b' ');

@@ -3,25 +3,23 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use anyhow::{Context, ensure};
-use corelog_client::{ConfigChange, ConfigResource, Mirror, MorePartitions, Offset};
+use anyhow::{Context, anyhow};
+use corelog_client::{ConfigChange, ConfigResource, Mirror};
 use corelog_collections::DynSort;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::partition::Log;
 use super::topic::Topic;
 use super::{Copier, print_event};
 use crate::mirror::acls::{Acls, not_copied};
 use crate::mirror::arguments::Security;
-use crate::mirror::offsets::{self, SourceTopics};
+use crate::mirror::offsets::SourceTopics;
 use crate::mirror::preflight::not_created;
 use crate::mirror::problem::{Failure, Problem};
 use crate::mirror::settings::{TOPICS_PER_REQUEST, TopicSettings};
 use crate::mirror::source::SourceError;
 use crate::mirror::source::metadata::SourceTopic;
-use crate::mirror::source::topics::OffsetSpec;
-use crate::mirror::{now, partitions_of, some_of};
+use crate::mirror::{now, some_of};
 use crate::output;
 
 /// Settings are costly to describe, so more topics than this take turns.
@@ -53,6 +51,8 @@ impl Copier<'_> {
     async fn discover(&self, prints_notes: bool) -> anyhow::Result<()> {
         self.state.refresh().await?;
         self.update_mirrors().await?;
+        self.store_promotions().await?;
+        self.find_promoted_ends().await;
         let mut source = self.source_topics(None).await?;
         // After the listing, so that each listed topic has the ACLs that were created before it.
         let weakness = self
@@ -64,11 +64,11 @@ impl Copier<'_> {
         let compared = self.compare_settings(&source, prints_notes).await;
         self.watch_promoted(&source).await;
         created.and(compared)?;
-        weakness.map_or(Ok(()), |it| Err(anyhow::anyhow!("{it}")))
+        weakness.map_or(Ok(()), |it| Err(anyhow!("{it}")))
     }
 
     /// The mirrors of the topics for which `condition` holds.
-    fn mirrors_where(&self, condition: &dyn Fn(&Topic) -> bool) -> Vec<Mirror> {
+    pub(super) fn mirrors_where(&self, condition: &dyn Fn(&Topic) -> bool) -> Vec<Mirror> {
         let topics = self.topics.borrow();
         topics
             .by_name
@@ -107,8 +107,12 @@ impl Copier<'_> {
         let mirrors = self.admin.mirrors().await?;
         let promoted = mirrors.iter().filter(|it| it.promoted_epoch.is_some());
         let promoted = HashSet::from_iter(promoted.map(|it| it.name.as_str()));
-        acls.copy(&self.admin, &self.state, &self.source_cluster_id, &promoted)
-            .await?;
+        for line in acls
+            .copy(&self.admin, &self.state, &self.source_cluster_id, &promoted)
+            .await?
+        {
+            print_event(self.format, "acls", &line, json!({}));
+        }
         Ok(acls.weakness.filter(|_| security == Security::All))
     }
 
@@ -169,6 +173,16 @@ impl Copier<'_> {
             .await
             .map_err(unreadable)?;
         let planned = Vec::from_iter(topics.iter().zip(described).map(|(topic, described)| {
+            if self.state.get().was_promoted(
+                &self.source_cluster_id,
+                &topic.name,
+                topic.id.unwrap_or_default(),
+            ) {
+                return Err(Problem::new(
+                    "the topic was promoted and then deleted here".to_owned(),
+                    "leave it out with --exclude, or give --copy-again",
+                ));
+            }
             TopicSettings::new(&described.map_err(unreadable)?).new_mirror(
                 &self.source_cluster_id,
                 topic,
@@ -233,16 +247,29 @@ impl Copier<'_> {
             let at_source = self.source.topic_settings(&names).await?;
             let resources = Vec::from_iter(names.iter().map(|it| ConfigResource::topic(*it)));
             let at_target = self.admin.describe_configs(&resources).await?;
-            for ((name, at_source), at_target) in names.into_iter().zip(at_source).zip(at_target) {
-                let followed = async {
+            let plans = Vec::from_iter(at_source.into_iter().zip(at_target).map(
+                |(at_source, at_target)| {
                     let settings = TopicSettings::new(&at_source?);
-                    self.follow(&source.0[name], &settings.changes(&at_target?))
-                        .await?;
-                    anyhow::Ok(settings)
+                    anyhow::Ok((settings.changes(&at_target?), settings))
+                },
+            ));
+            let outdated = match plans.iter().flatten().all(|it| it.0.is_empty()) {
+                true => Vec::new(),
+                false => self.outdated(&names).await?,
+            };
+            for (name, plan) in names
+                .into_iter()
+                .zip(plans)
+                .filter(|it| !outdated.contains(&it.0))
+            {
+                let followed = match plan {
+                    Ok((changes, settings)) => self
+                        .follow(&source.0[name], &settings, &changes)
+                        .await
+                        .map(|()| settings),
+                    Err(error) => Err(error),
                 };
-                let followed = followed
-                    .await
-                    .context("cannot copy the topic's settings or partitions");
+                let followed = followed.context("cannot copy the topic's settings or partitions");
                 self.compared(name, followed, prints_notes);
             }
             self.partitions_changed();
@@ -250,24 +277,41 @@ impl Copier<'_> {
         Ok(())
     }
 
+    /// The topics that were promoted or recreated during this round. Settings go by name, and a
+    /// short retention of the source must not reach such a topic.
+    async fn outdated<'a>(&self, names: &[&'a str]) -> anyhow::Result<Vec<&'a str>> {
+        let source = self.source_topics(Some(names)).await?;
+        let mirrors = self.admin.mirrors().await?;
+        let follows = |it: &&Mirror| {
+            it.promoted_epoch.is_none() && source.id(&it.name) == Some(it.source_topic_id)
+        };
+        let following = Vec::from_iter(mirrors.iter().filter(follows).map(|it| it.name.as_str()));
+        Ok(names
+            .iter()
+            .copied()
+            .filter(|it| !following.contains(it))
+            .collect())
+    }
+
     /// Gives a mirror the settings and the partitions of its source.
-    async fn follow(&self, source: &SourceTopic, changes: &[ConfigChange]) -> anyhow::Result<()> {
+    async fn follow(
+        &self,
+        source: &SourceTopic,
+        settings: &TopicSettings,
+        changes: &[ConfigChange],
+    ) -> anyhow::Result<()> {
         let name = &*source.name;
         if !changes.is_empty() {
-            // Settings are described by name, and a recreated topic's retention must not apply.
-            let id = self.source_topics(Some(&[name])).await?.id(name);
-            ensure!(
-                id == Some(self.topics.borrow().by_name[name].mirror.source_topic_id),
-                "the topic has another id at the source"
-            );
             self.admin.alter_topic_configs(name, changes).await?;
         }
         if source.partitions.len() > self.topics.borrow().by_name[name].partitions.len() {
-            let more = MorePartitions {
-                name: name.to_owned(),
-                count: source.partitions.len().try_into()?,
-            };
-            self.admin.create_partitions(&[more]).await?.remove(0)?;
+            let grown = settings
+                .new_mirror(&self.source_cluster_id, source, self.arguments)
+                .map_err(|it| anyhow!("{it}"))?;
+            self.admin
+                .create_mirrors(&[grown], false)
+                .await?
+                .remove(0)?;
         }
         Ok(())
     }
@@ -296,53 +340,6 @@ impl Copier<'_> {
             (topic.compared_at, topic.delete_retention) =
                 (Some(Instant::now()), settings.delete_retention());
             topic.notes = settings.notes;
-        }
-    }
-
-    /// Finds the records that the source has beyond the copied ends of promoted topics.
-    async fn watch_promoted(&self, source: &SourceTopics) {
-        let new = self.mirrors_where(&|it| it.is_promoted() && it.promoted_ends.is_none());
-        let copied = offsets::copied_ends(&self.admin, &new).await;
-        let watched = self.mirrors_where(&|it| it.is_promoted() && it.absence.is_none());
-        let names = Vec::from_iter(
-            watched
-                .iter()
-                .flat_map(partitions_of)
-                .filter(|it| source.partition(it).is_some()),
-        );
-        let ends = source
-            .offsets(&self.source, &names, OffsetSpec::Latest)
-            .await;
-
-        for topic in self
-            .topics
-            .borrow_mut()
-            .by_name
-            .values_mut()
-            .filter(|it| it.is_promoted())
-        {
-            if topic.promoted_ends.is_none() {
-                let found = offsets::of_mirror(&copied, &topic.mirror);
-                Failure::update(&mut topic.failure, found.clone().err(), now());
-                topic.promoted_ends = found.ok();
-            }
-            let Some(copied) = &topic.promoted_ends else {
-                continue;
-            };
-            // A partition that was added after the promotion has no copied records, and no source.
-            let copied = copied.iter().chain(std::iter::repeat(&Offset::ZERO));
-            for ((name, partition), copied) in partitions_of(&topic.mirror)
-                .zip(&mut topic.partitions)
-                .zip(copied)
-            {
-                if let Ok(end) = ends.get(&name).unwrap_or(&Ok(Offset::ZERO)) {
-                    [partition.mirror, partition.source] = [*copied, *end].map(|end| Log {
-                        start: Offset::ZERO,
-                        end,
-                    });
-                    (partition.is_located, partition.reached_at) = (true, Some(now()));
-                }
-            }
         }
     }
 }

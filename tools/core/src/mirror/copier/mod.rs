@@ -18,6 +18,7 @@ mod monitor;
 mod partition;
 mod positions;
 mod progress;
+mod promoted;
 mod reports;
 mod topic;
 
@@ -140,6 +141,9 @@ pub fn run<'a>(
             reports_due: Notify::new(),
             responses: Cell::default(),
         };
+        if arguments.copy_again {
+            copier.forget_promotions().await?;
+        }
         copier.run_until(Interrupt::listen()?, page).await;
         copier.refusals.take();
         drop(
@@ -238,6 +242,7 @@ impl Copier<'_> {
                 source: &self.source,
                 admin: &self.admin,
                 mirrors,
+                excluded: &self.arguments.source.excluded_groups,
                 require_stable: false,
             };
             let mut copied = copy.run(listed.groups).await;

@@ -22,7 +22,7 @@ const MAX_PRINTED_PROBLEMS: usize = 10;
 /// Prints a line. `fields` is an object with what JSON has beside the message.
 pub fn print_event(format: Format, event: &str, message: &str, mut fields: Value) {
     let time = format!("{:.0}", jiff::Timestamp::now());
-    // Copying continues if nobody reads.
+    // Copying continues if stdout is closed.
     drop(match format {
         Format::Text => writeln!(output::stdout(), "{time} {message}"),
         Format::Json => {

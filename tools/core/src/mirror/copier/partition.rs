@@ -6,6 +6,7 @@
 #[cfg(test)]
 mod tests;
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -30,6 +31,7 @@ pub(super) struct Partition {
     /// The source's leader and its epoch. `None` while the partition is suspended.
     pub(super) leader: Option<(BrokerId, Option<LeaderEpoch>)>,
     pub(super) retry_at: Option<Instant>,
+    pub(super) is_resuming: Cell<bool>,
     backoff: Duration,
     pub(super) failure: Option<Failure>,
     /// A successful fetch does not end such a failure.

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use corelog_client::{ErrorCode, MirrorAppend, MirrorAppended, TopicPartition};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep};
 
 use super::Copier;
@@ -15,6 +17,8 @@ use crate::output;
 
 /// Partitions that fail at about the same time share a round of requests.
 const ROUND_INTERVAL: Duration = Duration::from_millis(50);
+/// Rounds overlap, so that a silent broker delays only the partitions of one round.
+const MAX_ROUNDS: usize = 4;
 
 /// What the source has answered.
 struct SourceLogs {
@@ -24,31 +28,31 @@ struct SourceLogs {
 }
 
 pub(super) async fn run(copier: &Copier<'_>) {
+    let mut rounds = FuturesUnordered::new();
     loop {
-        let (now, mut due, mut has_suspended) = (Instant::now(), Vec::new(), false);
-        for (name, topic, it) in copier
-            .topics
-            .borrow()
-            .partitions()
-            .filter(|it| it.2.leader.is_none())
-        {
-            has_suspended = true;
-            if it.retry_at.is_none_or(|time| time <= now) {
-                due.push(MirrorAppend::new(name, topic.mirror.id, it.mirror.end));
+        let (now, mut due, mut has_waiting) = (Instant::now(), Vec::new(), false);
+        for (name, topic, it) in copier.topics.borrow().partitions() {
+            if it.leader.is_none() && !it.is_resuming.get() {
+                has_waiting = true;
+                if rounds.len() < MAX_ROUNDS && it.retry_at.is_none_or(|time| time <= now) {
+                    it.is_resuming.set(true);
+                    due.push(MirrorAppend::new(name, topic.mirror.id, it.mirror.end));
+                }
             }
         }
         if !due.is_empty() {
-            resume(copier, &due).await;
+            rounds.push(resume(copier, due));
         }
-        match has_suspended {
-            true => sleep(ROUND_INTERVAL).await,
-            false => copier.positions_due.notified().await,
+        tokio::select! {
+            Some(()) = rounds.next() => {}
+            () = sleep(ROUND_INTERVAL), if has_waiting => {}
+            () = copier.positions_due.notified(), if !has_waiting => {}
         }
     }
 }
 
-async fn resume(copier: &Copier<'_>, probes: &[MirrorAppend]) {
-    let mirrors = copier.admin.mirror_append(probes).await;
+async fn resume(copier: &Copier<'_>, probes: Vec<MirrorAppend>) {
+    let mirrors = copier.admin.mirror_append(&probes).await;
     let logs = async {
         // Whoever appended up to those ends had stored the batches' epochs before.
         copier.state.refresh().await?;
@@ -70,7 +74,9 @@ async fn resume(copier: &Copier<'_>, probes: &[MirrorAppend]) {
 
     let (mut topics, state) = (copier.topics.borrow_mut(), copier.state.get());
     for (probe, mirror) in probes.iter().zip(&mirrors) {
-        if let Some(topic) = topics.copying(&probe.partition, probe.topic_id) {
+        if let Some(topic) = topics.get(&probe.partition, probe.topic_id)
+            && topic.partition(&probe.partition).is_resuming.take()
+        {
             let logs = logs.as_ref().map_err(|it| Fault::from(it.clone()));
             if let Err(fault) =
                 logs.and_then(|it| it.resume(topic, &probe.partition, mirror, &state))

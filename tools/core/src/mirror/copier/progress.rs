@@ -13,6 +13,8 @@ pub(super) struct Progress {
     /// The weighted sums of the lag's decreases and of their times.
     decrease: f64,
     seconds: f64,
+    /// For how long nothing was copied.
+    idle_seconds: f64,
 }
 
 impl Progress {
@@ -20,9 +22,14 @@ impl Progress {
         let seconds = elapsed.as_secs_f64();
         self.bytes_per_second =
             (copied_bytes.saturating_sub(self.copied_bytes) as f64 / seconds) as u64;
+        self.idle_seconds = if self.bytes_per_second == 0 {
+            self.idle_seconds + seconds
+        } else {
+            0.0
+        };
         let weight = (-seconds / SMOOTHING_SECONDS).exp();
         (self.decrease, self.seconds) = match (self.lag, lag) {
-            (Some(before @ 1..), Some(lag)) => (
+            (Some(before @ 1..), Some(lag)) if self.idle_seconds < SMOOTHING_SECONDS => (
                 self.decrease * weight + before as f64 - lag as f64,
                 self.seconds * weight + seconds,
             ),
@@ -35,7 +42,7 @@ impl Progress {
     pub(super) fn seconds_left(&self) -> Option<u64> {
         match self.lag? {
             0 => Some(0),
-            lag => (self.decrease >= 1.0)
+            lag => (self.decrease >= 1.0 && self.bytes_per_second > 0)
                 .then(|| (lag as f64 * self.seconds / self.decrease).round() as u64),
         }
     }
@@ -44,6 +51,16 @@ impl Progress {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_outage_has_no_time_left_and_does_not_count_afterwards() {
+        let mut progress = Progress::default();
+        let samples = [(1000, 5), (900, 5), (900, 5), (900, 60), (800, 5)].map(|(lag, seconds)| {
+            progress.sample(Some(lag), 1000 - lag, Duration::from_secs(seconds));
+            progress.seconds_left()
+        });
+        assert_eq!(samples, [None, Some(45), None, None, Some(40)]);
+    }
 
     #[test]
     fn the_time_left_follows_the_lag_and_not_the_rate() {

@@ -99,13 +99,15 @@ impl Topic {
         if mirror.promoted_epoch != self.mirror.promoted_epoch {
             (self.partitions, self.failure) = (Vec::new(), None);
         }
-        let count = mirror.partitions as usize;
-        self.partitions.reserve_exact(count - self.partitions.len());
-        self.partitions.resize_with(count, Partition::default);
+        if mirror.promoted_epoch.is_none() || self.partitions.is_empty() {
+            let count = mirror.partitions as usize;
+            self.partitions.reserve_exact(count - self.partitions.len());
+            self.partitions.resize_with(count, Partition::default);
+        }
         if let Some(stop) = state.permanent_stop(mirror.id) {
             self.stop = Some((stop.clone(), true));
         }
-        if self.promoted_ends.is_none() {
+        if mirror.promoted_epoch.is_some() && self.promoted_ends.is_none() {
             self.promoted_ends = state
                 .report(mirror.id)
                 .and_then(|it| it.promoted_ends.clone());

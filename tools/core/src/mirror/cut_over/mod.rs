@@ -34,6 +34,9 @@ struct Outcome {
     /// The last known number of offsets that the topic lacks.
     lag: Option<u64>,
     moved_groups: Vec<String>,
+    /// They have copied offsets here, and none at the source.
+    stale_groups: Vec<String>,
+    warning: Option<String>,
     aborted_transactions: Vec<AbortedTransaction>,
     error: Option<String>,
 }
@@ -60,11 +63,25 @@ pub fn promote<'a>(
         let admin = connect(global).await?;
         let snapshot = choose(&admin, &arguments.chosen).await?;
         let ready = readiness::wait(&source, &admin, &snapshot, arguments, global.format).await;
-        let mut moved = ready.context("nothing was promoted")?;
+        let mut groups = ready.context("nothing was promoted")?;
         let mut outcomes = make_writable(&admin, &snapshot).await?;
-        for it in outcomes.iter_mut().filter(|it| !it.already_promoted) {
-            it.lag = Some(0);
-            it.moved_groups = moved.remove(it.topic.as_str()).unwrap_or_default();
+        for (outcome, mirror) in outcomes
+            .iter_mut()
+            .zip(&snapshot.mirrors)
+            .filter(|it| !it.0.already_promoted)
+        {
+            outcome.lag = Some(0);
+            outcome.moved_groups = groups
+                .moved
+                .remove(mirror.name.as_str())
+                .unwrap_or_default();
+            outcome.stale_groups = groups
+                .stale
+                .remove(mirror.name.as_str())
+                .unwrap_or_default();
+            outcome.warning = snapshot
+                .problem_of(mirror)
+                .map(|(_, it)| format!("its settings and ACLs may be outdated: {}", it.what));
         }
         print(&outcomes, global.format)
     })
@@ -112,7 +129,7 @@ async fn choose(admin: &Admin, chosen: &ChosenMirrors) -> anyhow::Result<Snapsho
     Ok(snapshot)
 }
 
-/// Returns an outcome for each mirror, in their order.
+/// Returns an outcome for each mirror, in their order, and then one for each topic that has none.
 fn make_writable<'a>(
     admin: &'a Admin,
     snapshot: &'a Snapshot,
@@ -122,7 +139,8 @@ fn make_writable<'a>(
         let mirrors = &snapshot.mirrors;
         let ids = Vec::from_iter(mirrors.iter().map(|it| it.id));
         let results = admin.promote_mirrors(&ids).await.context(REPEAT)?;
-        let mut open = open_transactions(admin, mirrors).await.context(REPEAT)?;
+        let promoted = Vec::from_iter(results.iter().flatten().cloned());
+        let mut open = open_transactions(admin, &promoted).await.context(REPEAT)?;
         let mut outcomes = Vec::new();
         for (mirror, result) in mirrors.iter().zip(results) {
             let mut outcome = Outcome {
@@ -132,7 +150,7 @@ fn make_writable<'a>(
                 error: result.as_ref().err().map(ToString::to_string),
                 ..Outcome::default()
             };
-            for partition in partitions_of(mirror).filter(|_| result.is_ok()) {
+            for partition in result.iter().flat_map(partitions_of) {
                 let open = open
                     .remove(&partition)
                     .expect("each partition has a result");
@@ -144,6 +162,14 @@ fn make_writable<'a>(
             }
             outcomes.push(outcome);
         }
+        let refused = snapshot
+            .refusals()
+            .filter(|(topic, _)| mirrors.iter().all(|it| it.name != **topic));
+        outcomes.extend(refused.map(|(topic, problem)| Outcome {
+            topic: topic.clone(),
+            error: Some(format!("it has no mirror: {problem}")),
+            ..Outcome::default()
+        }));
         Ok(outcomes)
     })
 }
@@ -156,7 +182,7 @@ async fn open_transactions(
     mirrors: &[Mirror],
 ) -> anyhow::Result<HashMap<TopicPartition, OpenTransactions>> {
     let partitions = Vec::from_iter(mirrors.iter().flat_map(partitions_of));
-    let ends = admin.mirror_ends(&partitions).await;
+    let ends = admin.mirror_ends(mirrors).await;
     let described = admin.describe_producers(&partitions).await?.into_iter();
     let open = described.map(|(partition, producers)| {
         let open = match (producers, &ends[&partition]) {
@@ -209,7 +235,17 @@ impl Outcome {
         if !self.moved_groups.is_empty() {
             writeln!(out, "  {}", describe_moved(&self.moved_groups))?;
         }
-        Ok(())
+        if !self.stale_groups.is_empty() {
+            writeln!(
+                out,
+                "  these groups have offsets that the source no longer has, which `corelog group \
+                 delete-offsets` removes: {}",
+                self.stale_groups.join(", ")
+            )?;
+        }
+        self.warning
+            .iter()
+            .try_for_each(|it| writeln!(out, "  {it}"))
     }
 }
 

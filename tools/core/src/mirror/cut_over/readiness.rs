@@ -1,6 +1,6 @@
 //! Waits until mirrors can be promoted without a loss.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::args::Format;
 use crate::mirror::arguments::PromoteArguments;
-use crate::mirror::groups::GroupCopy;
+use crate::mirror::groups::{GroupCopy, GroupsByTopic};
 use crate::mirror::offsets::{SourceTopics, copied_ends};
 use crate::mirror::partitions_of;
 use crate::mirror::problem::{Problem, Stop};
@@ -22,8 +22,12 @@ use crate::output;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const NOTICE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// By topic.
-type MovedGroups = HashMap<Arc<str>, Vec<String>>;
+/// The groups whose offsets differ from the source's.
+#[derive(Default)]
+pub(super) struct DifferentGroups {
+    pub(super) moved: GroupsByTopic,
+    pub(super) stale: GroupsByTopic,
+}
 
 /// An error that waiting does not cure.
 #[derive(Debug, thiserror::Error)]
@@ -34,12 +38,13 @@ struct Readiness<'a> {
     source: &'a Source,
     admin: &'a Admin,
     snapshot: &'a Snapshot,
+    arguments: &'a PromoteArguments,
     mirrors: Vec<Mirror>,
     ends: SourceEnds,
     /// The groups whose offsets were copied since the mirrors became complete. With many
     /// transactional groups, all are hardly ever stable at once.
-    copied_groups: HashSet<String>,
-    moved: MovedGroups,
+    copied_groups: HashMap<String, Vec<Arc<str>>>,
+    different: DifferentGroups,
 }
 
 /// Returns once the mirrors have all of their source's records and group offsets.
@@ -49,7 +54,7 @@ pub(super) async fn wait(
     snapshot: &Snapshot,
     arguments: &PromoteArguments,
     format: Format,
-) -> anyhow::Result<MovedGroups> {
+) -> anyhow::Result<DifferentGroups> {
     let mirrors = snapshot
         .mirrors
         .iter()
@@ -63,11 +68,12 @@ pub(super) async fn wait(
             idle: arguments.idle,
             ..SourceEnds::default()
         },
-        copied_groups: HashSet::new(),
-        moved: MovedGroups::new(),
+        arguments,
+        copied_groups: HashMap::new(),
+        different: DifferentGroups::default(),
     };
     if readiness.mirrors.is_empty() {
-        return Ok(readiness.moved);
+        return Ok(readiness.different);
     }
     check_not_stopped(snapshot, &readiness.mirrors)?;
     let mut reason = anyhow!("the source or this cluster does not answer");
@@ -91,7 +97,7 @@ pub(super) async fn wait(
         Ok(())
     };
     match timeout(arguments.timeout, polling).await {
-        Ok(result) => result.map(|()| readiness.moved),
+        Ok(result) => result.map(|()| readiness.different),
         Err(_) => Err(reason).context(format!("the timeout of {:?} has passed", arguments.timeout)),
     }
 }
@@ -135,9 +141,12 @@ impl Readiness<'_> {
         let ends = topics
             .offsets(self.source, &partitions, OffsetSpec::Latest)
             .await;
+        let written = topics
+            .offsets(self.source, &partitions, OffsetSpec::LogEnd)
+            .await;
         let mut seen = Vec::with_capacity(partitions.len());
         for partition in partitions {
-            let [copied, stable, end] = [&copied, &stable, &ends].map(|it| {
+            let [copied, stable, end, written] = [&copied, &stable, &ends, &written].map(|it| {
                 it[&partition]
                     .clone()
                     .map_err(|it| anyhow!("{partition}: {it}"))
@@ -146,6 +155,7 @@ impl Readiness<'_> {
                 copied: copied?,
                 stable: stable?,
                 end: end?,
+                written: written?,
                 partition,
             });
         }
@@ -178,6 +188,9 @@ impl Readiness<'_> {
             if let Some(problem) = Problem::of_source_topic(mirror, topic) {
                 return Err(refused(name, &problem));
             }
+            if topic.error.is_none() && topic.partitions.len() < mirror.partitions as usize {
+                bail!("{name} has fewer partitions at the source; add them there");
+            }
             if topic.partitions.len() > mirror.partitions as usize {
                 mirror.partitions =
                     self.admin.list_partitions(&[name]).await?.remove(0)?.len() as i32;
@@ -199,10 +212,11 @@ impl Readiness<'_> {
             source: self.source,
             admin: self.admin,
             mirrors: mirrors.collect(),
+            excluded: &self.arguments.source.excluded_groups,
             require_stable: true,
         };
         if self.copied_groups.is_empty() {
-            self.moved.clear();
+            self.different.moved.clear();
         }
         let mut listed = self.source.groups().await;
         if let Some(error) = listed.error {
@@ -210,24 +224,32 @@ impl Readiness<'_> {
         }
         listed
             .groups
-            .retain(|it| self.copied_groups.insert(it.id.clone()));
+            .retain(|it| !self.copied_groups.contains_key(&it.id));
         let mut copied = copy.run(listed.groups).await;
         for (topic, groups) in copied.moved {
-            self.moved.entry(topic).or_default().extend(groups);
+            self.different
+                .moved
+                .entry(topic)
+                .or_default()
+                .extend(groups);
         }
-        for (group, _) in &copied.failed {
-            self.copied_groups.remove(&group.id);
+        self.copied_groups.extend(copied.topics);
+        if let Some((_, error)) = copied.failed.pop() {
+            return Err(error);
         }
-        copied.failed.pop().map_or(Ok(()), |it| Err(it.1))
+        self.different.stale = copy.stale(&self.copied_groups).await?;
+        Ok(())
     }
 }
 
-/// One partition's offsets: the mirror's end, and the source's last stable offset and end.
+/// One partition's offsets: the mirror's end, and the source's last stable offset, high
+/// watermark and log end.
 struct Seen {
     partition: TopicPartition,
     copied: Offset,
     stable: Offset,
     end: Offset,
+    written: Offset,
 }
 
 /// Decides whether the producers have stopped and the mirrors are complete.
@@ -246,7 +268,7 @@ impl SourceEnds {
         } else if let Some((new, _)) = seen
             .iter()
             .zip(&self.seen)
-            .find(|(new, old)| new.end != old.end)
+            .find(|(new, old)| new.written != old.written)
         {
             (self.unchanged_since, self.last_written) = (None, Some(new.partition.clone()));
         }
@@ -270,12 +292,17 @@ impl Seen {
             copied,
             stable,
             end,
+            written,
         } = self;
         if copied > end {
             Some(format!(
                 "{}: {}",
                 partition.topic,
                 Stop::Diverged(*end).problem(partition.partition)
+            ))
+        } else if end < written {
+            Some(format!(
+                "{partition} has records from offset {end} on that the source has not replicated yet; check its followers"
             ))
         } else if stable < end {
             Some(format!(
@@ -305,15 +332,16 @@ mod tests {
             ..SourceEnds::default()
         };
         for (second, offsets, expected) in [
-            (0, [9, 9, 9], "must get no record"),
-            (5, [10, 10, 10], "stop its producers"),
-            (9, [10, 10, 10], "stop its producers"),
-            (10, [10, 7, 10], "a transaction is open at offset 7"),
-            (10, [8, 10, 10], "up to offset 8 of 10"),
-            (10, [12, 10, 10], "the source lost"),
-            (10, [10, 10, 10], "ready"),
+            (0, [9, 9, 9, 9], "must get no record"),
+            (5, [10, 10, 10, 10], "stop its producers"),
+            (9, [10, 10, 10, 10], "stop its producers"),
+            (10, [10, 7, 10, 10], "a transaction is open at offset 7"),
+            (10, [8, 10, 10, 10], "up to offset 8 of 10"),
+            (10, [9, 9, 9, 10], "has not replicated"),
+            (10, [12, 10, 10, 10], "the source lost"),
+            (10, [10, 10, 10, 10], "ready"),
         ] {
-            let [copied, stable, end] = offsets.map(Offset::new);
+            let [copied, stable, end, written] = offsets.map(Offset::new);
             let partition = TopicPartition::new("orders", PartitionIndex::ZERO);
             let found = ends.obstacle(
                 vec![Seen {
@@ -321,6 +349,7 @@ mod tests {
                     copied,
                     stable,
                     end,
+                    written,
                 }],
                 start + Duration::from_secs(second),
             );

@@ -42,25 +42,22 @@ impl Connection {
         connector: &KafkaConnector,
         address: &str,
     ) -> Result<(Self, String), SourceError> {
-        let opened = async {
-            let mut kafka = connector.connect(address).await?;
-            let response = kafka
-                .call(KafkaApi::ApiVersions, 0, &ApiVersionsRequest::default())
-                .await?;
-            let response: ApiVersionsResponse<'_> = response.decode()?;
-            check(KafkaApi::ApiVersions, response.error_code)?;
-            let mut connection = Self {
-                kafka,
-                versions: response.api_keys,
-            };
-            let response = connection.call(&Request::Metadata(Some(&[]))).await?;
-            let cluster: MetadataResponse<'_> = response.decode()?;
-            let id = cluster
-                .cluster_id
-                .ok_or(SourceError::Invalid("no cluster id"))?;
-            Ok((connection, id.to_owned()))
+        let mut kafka = connector.connect(address).await?;
+        let response = kafka
+            .call(KafkaApi::ApiVersions, 0, &ApiVersionsRequest::default())
+            .await?;
+        let response: ApiVersionsResponse<'_> = response.decode()?;
+        check(KafkaApi::ApiVersions, response.error_code)?;
+        let mut connection = Self {
+            kafka,
+            versions: response.api_keys,
         };
-        opened.await.map_err(SourceError::during_setup)
+        let response = connection.call(&Request::Metadata(Some(&[]))).await?;
+        let cluster: MetadataResponse<'_> = response.decode()?;
+        let id = cluster
+            .cluster_id
+            .ok_or(SourceError::Invalid("no cluster id"))?;
+        Ok((connection, id.to_owned()))
     }
 
     pub(super) fn address(&self) -> &str {

@@ -28,6 +28,10 @@ pub(crate) enum SourceError {
     },
     #[error("broker {0} of the source is offline")]
     BrokerOffline(BrokerId),
+    #[error(
+        "a broker of the source is offline, so groups may be missing: start it, or allow the user of --source-config Describe on __consumer_offsets"
+    )]
+    CoordinatorsUnknown,
     #[error("the source refused {}: {code}: {}", api.name(), explain(*code))]
     Refused { api: KafkaApi, code: ErrorCode },
     #[error("the source's response has {0}")]
@@ -40,7 +44,7 @@ impl SourceError {
         match self {
             Self::Connection(error) | Self::Setup(error) => error.is_retriable(),
             Self::Refused { code, .. } => code.is_retriable(),
-            Self::BrokerOffline(_) | Self::Invalid(_) => true,
+            Self::BrokerOffline(_) | Self::CoordinatorsUnknown | Self::Invalid(_) => true,
             Self::Unsupported { .. } | Self::OtherCluster { .. } => false,
         }
     }
@@ -68,6 +72,9 @@ fn explain(code: ErrorCode) -> &'static str {
         }
         ErrorCode::ClusterAuthorizationFailed => {
             "allow the user of --source-config Describe on the cluster"
+        }
+        ErrorCode::ListenerNotFound => {
+            "if this is Corelog's native port, give --source its Kafka port"
         }
         _ => code.message(),
     }

@@ -100,6 +100,17 @@ impl FetchSession {
         };
         let body = connection.call(&request).await?;
         let response: FetchResponse<'_> = body.decode()?;
+        // A busy broker evicts sessions.
+        if self.state.is_incremental()
+            && matches!(
+                error_of(response.error_code),
+                Some(ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch)
+            )
+        {
+            self.connection = Some(connection);
+            self.state.restart();
+            return Box::pin(self.fetch(source, max_bytes, max_wait)).await;
+        }
         check(KafkaApi::Fetch, response.error_code)?;
         self.connection = Some(connection);
         self.state.acknowledge(response.session_id);

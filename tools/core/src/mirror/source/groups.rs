@@ -43,6 +43,13 @@ impl Source {
     /// No broker lists the groups of an offline partition, and none reports an error for them.
     async fn check_coordinators(&self) -> Result<(), SourceError> {
         let metadata = self.metadata(Some(&["__consumer_offsets"])).await?;
+        let is_forbidden = metadata
+            .topics
+            .iter()
+            .any(|it| it.error == Some(ErrorCode::TopicAuthorizationFailed));
+        if is_forbidden && self.metadata(None).await?.has_offline_replicas {
+            return Err(SourceError::CoordinatorsUnknown);
+        }
         let mut partitions = metadata.topics.iter().flat_map(|it| &it.partitions);
         match partitions.all(|it| it.leader.is_some()) {
             true => Ok(()),

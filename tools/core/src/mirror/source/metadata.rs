@@ -13,6 +13,8 @@ use super::{Request, Source, SourceError};
 pub(crate) struct SourceMetadata {
     pub(crate) cluster_id: String,
     pub(crate) topics: Vec<SourceTopic>,
+    /// Whether one of these topics has a replica on a broker or a disk that is down.
+    pub(crate) has_offline_replicas: bool,
 }
 
 #[derive(Clone)]
@@ -58,7 +60,9 @@ impl Source {
                 || brokers.iter().any(|it| it.1 == idle.address())
         });
         self.brokers.replace(brokers);
+        let mut partitions = response.topics.iter().flat_map(|it| &it.partitions);
         Ok(SourceMetadata {
+            has_offline_replicas: partitions.any(|it| !it.offline_replicas.is_empty()),
             cluster_id: response.cluster_id.unwrap_or_default().to_owned(),
             topics: response.topics.into_iter().map(topic_of).collect(),
         })

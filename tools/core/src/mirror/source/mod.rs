@@ -63,7 +63,10 @@ impl Source {
     }
 
     async fn connect(&self, address: &str) -> Result<Connection, SourceError> {
-        let (connection, found) = Box::pin(Connection::open(&self.connector, address)).await?;
+        let (connection, found) = match Box::pin(Connection::open(&self.connector, address)).await {
+            Err(error) if self.cluster_id.get().is_none() => return Err(error.during_setup()),
+            opened => opened?,
+        };
         let expected = self.cluster_id.get_or_init(|| found.clone());
         if *expected != found {
             return Err(SourceError::OtherCluster {

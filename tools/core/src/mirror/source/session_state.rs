@@ -77,6 +77,10 @@ impl SessionState {
         self.epoch = FULL;
     }
 
+    pub(super) fn is_incremental(&self) -> bool {
+        self.epoch != FULL
+    }
+
     pub(super) fn by_id(&self) -> bool {
         self.by_id
     }

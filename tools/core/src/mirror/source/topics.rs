@@ -21,6 +21,9 @@ const TOPIC: i8 = 2;
 /// Values of `DescribeConfigsResponse.ConfigSource`.
 const TOPIC_CONFIG: i8 = 1;
 const DEFAULT_CONFIG: i8 = 5;
+/// Values of `ListOffsetsRequest.ReplicaId`.
+const CONSUMER: i32 = -1;
+const DEBUGGING_CONSUMER: i32 = -2;
 
 #[derive(Clone, Copy)]
 pub(crate) enum OffsetSpec {
@@ -28,6 +31,8 @@ pub(crate) enum OffsetSpec {
     /// The high watermark.
     Latest,
     LastStable,
+    /// With the records that only the leader has. Corelog answers with the high watermark.
+    LogEnd,
 }
 
 /// A setting in effect.
@@ -46,10 +51,11 @@ impl Source {
         partitions: &[TopicPartition],
         spec: OffsetSpec,
     ) -> Result<Vec<Result<Offset, SourceError>>, SourceError> {
-        let (timestamp, isolation_level) = match spec {
-            OffsetSpec::Earliest => (-2, 0),
-            OffsetSpec::Latest => (-1, 0),
-            OffsetSpec::LastStable => (-1, 1),
+        let (timestamp, isolation_level, replica_id) = match spec {
+            OffsetSpec::Earliest => (-2, 0, CONSUMER),
+            OffsetSpec::Latest => (-1, 0, CONSUMER),
+            OffsetSpec::LastStable => (-1, 1, CONSUMER),
+            OffsetSpec::LogEnd => (-1, 0, DEBUGGING_CONSUMER),
         };
         let query = |it: &TopicPartition| ListOffsetsPartition {
             partition_index: it.partition.get(),
@@ -63,7 +69,7 @@ impl Source {
                 partitions: it.iter().map(query).collect(),
             });
         let request = Request::ListOffsets(ListOffsetsRequest {
-            replica_id: -1,
+            replica_id,
             isolation_level,
             topics: topics.collect(),
             ..Default::default()
