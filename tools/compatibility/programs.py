@@ -24,6 +24,7 @@ APPEAR_S = 60
 # Has committed, aborted and open transactions, a group's offsets and a compacted topic.
 FIXTURE = Path(__file__).resolve().parents[1] / "tests/fixtures/transactions-format-2-killed.tar.gz"
 BROKER_SETTINGS = "--set journal.file.bytes=4MiB"
+FREE_PORTS = " ".join(f"--{it}listen 127.0.0.1:0" for it in ("", "kafka-", "http-"))
 # Fields that are left out when empty, which depends on the machine or on timing.
 OPTIONAL_FIELDS = (
     "corelog doctor $.findings[].mend",
@@ -75,11 +76,10 @@ class Programs:
             self._json("corelog log dump", "--records " + " ".join(files), codes=(0, 1))
 
     def _read_broker(self) -> None:
-        ports = " ".join(f"--{it}listen 127.0.0.1:0" for it in ("", "kafka-", "http-"))
         # The defaults of Kafka's thread counts follow `--cores`.
-        command = f"corelog-broker --data-dir one --cores 1 {ports} {BROKER_SETTINGS}"
+        command = f"corelog-broker --data-dir one --cores 1 {FREE_PORTS} {BROKER_SETTINGS}"
         with self._start(command) as process:
-            native, _, http = (process.read_line(TIMEOUT_S).split()[1] for _ in range(3))
+            native, kafka, http = (process.read_line(TIMEOUT_S).split()[1] for _ in range(3))
             self._environment["CORELOG_BROKERS"] = native
             wait_until(lambda: get(http, "/ready")[0] == 200, TIMEOUT_S)
             self._read_topics()
@@ -88,6 +88,7 @@ class Programs:
             self._read_accounts()
             self._read_groups(http)
             self._read_http(http)
+            self._read_mirror(kafka)
             self._json("corelog topic delete-records", "events --before 1 --partition 0")
             self._json("corelog topic delete", "events")
 
@@ -156,6 +157,27 @@ class Programs:
         self._json("corelog group delete", "old")
         self._run("corelog group reset-offsets app --topic events --to-earliest --execute")
         self._json("corelog streams reset", "app --yes")
+
+    def _read_mirror(self, source: str) -> None:
+        command = f"corelog-broker --data-dir copy --cores 1 {FREE_PORTS} {BROKER_SETTINGS}"
+        with self._start(command) as broker:
+            target = f"--brokers {broker.read_line(TIMEOUT_S).split()[1]}"
+            both = f"{target} --source {source}"
+            self._json("corelog mirror run --dry-run", f"{both} --topic events")
+            options = "--topic events --interval 100ms --http-listen 127.0.0.1:0 --format json"
+            with self._start(f"corelog mirror run {both} {options}") as copier:
+                http = json.loads(copier.read_line(TIMEOUT_S))["address"]
+                while (event := json.loads(copier.read_line(TIMEOUT_S))).get("lag") != 0:
+                    pass
+                add_json(self.found["json"], "corelog mirror run", json.dumps(event))
+
+                def is_copied() -> bool:
+                    return '"lag": 0' in self._json("corelog mirror status", target, codes=(0, 1))
+
+                wait_until(is_copied, APPEAR_S)
+                add_metrics(self.found["metrics"], get(http, "/metrics")[2])
+                self._json("corelog mirror promote", f"events {both} --idle 0s")
+                self._json("corelog mirror failover", f"events {target}")
 
     def _read_cluster(self) -> None:
         del self._environment["CORELOG_BROKERS"]

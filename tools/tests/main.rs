@@ -20,6 +20,7 @@ mod log_dump;
 mod log_repair;
 mod log_transactions;
 mod log_verify;
+mod mirror;
 mod records;
 mod remote;
 mod streams;
