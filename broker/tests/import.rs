@@ -15,7 +15,7 @@ use rustix::fs::{FlockOperation, fcntl_lock};
 use tempfile::TempDir;
 
 use crate::authentication;
-use crate::harness::{BrokerProcess, Connect, Connection, NewTopicBuilder, batch_of};
+use crate::harness::{BrokerProcess, Connect, Connection, NewTopicBuilder, batch_of, until};
 
 const THEIR_ID: &str = "uxRC4BlhTvqiSqLrrZbv4g";
 
@@ -123,8 +123,14 @@ fn what_kafka_left_in_a_new_data_directory_is_served() {
         &commits.concat(),
     );
     kafkas_own_files(&data);
+    partition(&data.join("__share_group_state-0"), THEIR_ID, b"");
 
     let mut broker = BrokerProcess::start(dir.path(), 2);
+    until(|| {
+        broker
+            .stderr_text()
+            .contains("share groups are not imported")
+    });
     for records in [2, 3] {
         let mut connection = broker.connect();
         let topic = connection.topic("orders");

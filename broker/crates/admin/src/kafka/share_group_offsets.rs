@@ -31,7 +31,13 @@ pub(super) async fn describe(context: &RequestContext) -> Result<Response, Close
     let mut request: DescribeShareGroupOffsetsRequest<'_> = context.decode()?;
     duplicates::limit(&mut request.groups, |group| group.group_id);
     let results: Vec<_> = stream::iter(&request.groups)
-        .map(|group| share_groups::describe_offsets(context.access(), group.group_id))
+        .map(|group| {
+            let named = group
+                .topics
+                .as_ref()
+                .map(|topics| topics.iter().map(|it| it.topic_name).collect());
+            share_groups::describe_offsets(context.access(), group.group_id, named)
+        })
         .buffered(CONCURRENT_GROUPS)
         .collect()
         .await;

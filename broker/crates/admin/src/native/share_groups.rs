@@ -90,7 +90,7 @@ async fn describe(access: &Access, groups: &[String]) -> Vec<ShareGroupDescripti
 
 async fn fill_in(access: &Access, described: &mut ShareGroupDescription) -> Result<(), ApiError> {
     let group = share_groups::describe(access, &described.group).await?;
-    let progress = share_groups::describe_offsets(access, &described.group).await?;
+    let progress = share_groups::describe_offsets(access, &described.group, None).await?;
     (described.state, described.epoch) = (group_state(group.state), group.epoch);
     described.members = group.members.into_iter().map(member).collect();
     described.partitions = progress.into_iter().map(partition).collect();

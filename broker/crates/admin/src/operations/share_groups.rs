@@ -1,5 +1,7 @@
 //! Describes share groups, and describes, resets and deletes their start offsets.
 
+use std::collections::HashSet;
+
 use corelog_coordinator::group::share::{
     ShareCommand, ShareGroupDescription, ShareOffset, ShareResponse,
 };
@@ -36,16 +38,23 @@ pub(crate) struct Progress {
     pub(crate) lag: Option<i64>,
 }
 
-/// The partitions of the topics that the client may see, by topic name and index.
+/// The partitions of the topics that the client may see, by topic name and index. `named` limits
+/// the topics, and so the leaders that are asked.
 pub(crate) async fn describe_offsets(
     access: &Access,
     group: &str,
+    named: Option<HashSet<&str>>,
 ) -> Result<Vec<Progress>, ApiError> {
     let response = call_share_group(access, group, ShareCommand::DescribeOffsets).await?;
     let ShareResponse::Offsets(mut offsets) = response else {
         unreachable!("unexpected response: {response:?}")
     };
-    offsets.retain(|it| access.may_describe_topic(&it.topic));
+    offsets.retain(|it| {
+        named
+            .as_ref()
+            .is_none_or(|named| named.contains(&*it.topic))
+            && access.may_describe_topic(&it.topic)
+    });
     let partitions = offsets.iter().map(|it| it.partition).collect();
     let logs = access.router().log_offsets(partitions).await;
     let progress = offsets.into_iter().zip(logs).map(|(offset, log)| {
@@ -98,14 +107,19 @@ impl<'a> OffsetReset<'a> {
         Ok(())
     }
 
-    /// Creates the group if it does not exist.
+    /// Creates the group if it does not exist, unless no offset was added.
     pub(crate) async fn apply(self) -> Result<(), ApiError> {
         let (access, group) = (self.access, self.group);
         check_share_groups(access)?;
         let what = format!("reset offsets of share group `{}`", group_id(group)?);
         check_batch_size(group, self.topics.iter().map(|name| (*name, 1)))?;
+        let is_empty = self.offsets.is_empty();
         let altering = call_share_group(access, group, ShareCommand::AlterOffsets(self.offsets));
-        audited(access, what, altering).await.map(drop)
+        match audited(access, what, altering).await {
+            // The errors of the partitions say more.
+            Err(error) if is_empty && error.code == ErrorCode::GroupIdNotFound => Ok(()),
+            result => result.map(drop),
+        }
     }
 }
 

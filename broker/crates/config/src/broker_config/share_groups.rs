@@ -84,7 +84,7 @@ macro_rules! append_rows {
             group_share_max_size: u32 = 200,
             Allowed::integer(1, 1000);
 
-        /// The most share sessions on this broker. A member has one with each node that it fetches from.
+        /// The most share sessions on this broker, times its shards with `kafka.shard.listeners`.
         "group.share.max.share.sessions" =>
             group_share_max_share_sessions: u32 = 2000,
             Allowed::integer(1, i32::MAX as i64);

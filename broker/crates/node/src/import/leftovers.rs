@@ -37,7 +37,7 @@ pub(super) fn warn_share_groups() {
     tracing::warn!(
         "Kafka's share groups are not imported, so they would start at `share.auto.offset.reset`, \
          by default after the last record. Before their members start, set their start offsets \
-         with `kafka-share-groups.sh --reset-offsets`"
+         with `corelog group reset-offsets --share`"
     );
 }
 

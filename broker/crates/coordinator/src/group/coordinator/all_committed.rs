@@ -43,18 +43,14 @@ impl Coordinator {
         let (mut page, mut count) = (CommittedPage::new(), 0);
         for (group_id, group) in self.groups.range((from, Bound::Unbounded)) {
             let is_share_group = group.is_share_group();
-            let offsets = group.offsets.current(topics);
-            let offsets = Vec::from_iter(offsets.filter_map(|(topic, partition, committed)| {
-                let metadata = match is_share_group {
-                    true => String::new(),
-                    false => committed.metadata.clone(),
-                };
-                let committed = OffsetAndMetadata {
-                    metadata,
-                    ..*committed
-                };
-                Some((topics.get(topic)?.id, partition, committed))
-            }));
+            let offsets = if is_share_group {
+                group.start_offsets(topics)
+            } else {
+                let offsets = group.offsets.current(topics);
+                Vec::from_iter(offsets.filter_map(|(topic, partition, committed)| {
+                    Some((topics.get(topic)?.id, partition, committed.clone()))
+                }))
+            };
             count += 1 + offsets.len();
             page.push(CommittedGroup {
                 group_id: group_id.clone(),

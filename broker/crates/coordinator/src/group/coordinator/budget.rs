@@ -11,6 +11,11 @@ use super::group::{Group, Members};
 use super::{Command, CoordinatorConfig, CoordinatorError};
 use crate::group::classic::{ClassicError, charged};
 use crate::group::share::ShareCommand;
+use crate::share::RUNS_BYTES_MAX;
+
+/// A share-partition's state is charged for what it has beyond this, Kafka's default limit for the
+/// metadata of any committed offset.
+pub(super) const UNCHARGED_STATE_BYTES: usize = 4096;
 
 /// Shared by the coordinators of a shard. Loading a log may exceed it.
 #[derive(Debug, Default)]
@@ -61,7 +66,7 @@ impl Drop for Charge {
 }
 
 impl Group {
-    /// By how much the command would raise the group's charge.
+    /// By how much the command may raise the group's charge.
     pub(super) fn growth(&self, command: &Command) -> usize {
         match (command, &self.members) {
             (Command::Heartbeat(it), Members::Consumer(group)) => group.growth_by_heartbeat(it),
@@ -74,6 +79,10 @@ impl Group {
                 group.growth(it)
             }
             (Command::Share(ShareCommand::Heartbeat(it)), _) => it.charged_bytes(),
+            // No write is refused, so a new share-partition needs room for its largest state.
+            (Command::Share(ShareCommand::Load(it)), _) if it.initial_offset.is_some() => {
+                RUNS_BYTES_MAX
+            }
             _ => 0,
         }
     }
@@ -84,7 +93,9 @@ impl Group {
             Members::None => 0,
             Members::Consumer(group) => group.charged_bytes(),
             Members::Classic(group) => group.charged_bytes(),
-            Members::Share(group) => group.charged_bytes(),
+            Members::Share(group) => {
+                group.charged_bytes() + self.offsets.metadata_bytes_beyond(UNCHARGED_STATE_BYTES)
+            }
         };
         budget.used.set(budget.used.get() + bytes);
         self.charge = (bytes > 0).then(|| Charge {

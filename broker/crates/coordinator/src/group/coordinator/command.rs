@@ -205,7 +205,7 @@ impl Command {
                 by.epoch.is_none()
             }
             Self::Share(ShareCommand::Heartbeat(it)) => it.member_epoch == ShareHeartbeat::JOIN,
-            Self::Share(ShareCommand::AlterOffsets(_)) => true,
+            Self::Share(ShareCommand::AlterOffsets(starts)) => !starts.is_empty(),
             _ => false,
         }
     }

@@ -42,6 +42,7 @@ mod tests;
 
 pub use all_committed::{AllCommitted, CommittedGroup, CommittedPage};
 pub use budget::GroupBudget;
+use budget::UNCHARGED_STATE_BYTES;
 pub use command::{
     Command, Commit, CommittedTopic, Description, GroupKind, GroupState, ListedGroup,
     MemberIdentity, OffsetCopy, RequestContext, Response,
@@ -247,7 +248,16 @@ impl Coordinator {
             Command::Join(..)
                 | Command::Leave(_)
                 | Command::Delete
-                | Command::Share(ShareCommand::Heartbeat(_))
+                | Command::Share(
+                    ShareCommand::Heartbeat(_)
+                        | ShareCommand::Write(_)
+                        | ShareCommand::AlterOffsets(_)
+                        | ShareCommand::DeleteOffsets { .. }
+                )
+        );
+        let is_large_write = matches!(
+            &command,
+            Command::Share(ShareCommand::Write(it)) if it.state.runs.len() > UNCHARGED_STATE_BYTES
         );
         let resizes_by_records = matches!(command, Command::Heartbeat(_) | Command::Sync(_));
         let token = self.next_token;
@@ -263,7 +273,7 @@ impl Coordinator {
         };
         let result = group.handle(command, &mut scope);
         let is_resized = resizes || (resizes_by_records && !scope.records.is_empty());
-        if is_resized && (growth > 0 || group.charge.is_some()) {
+        if is_resized && (growth > 0 || is_large_write || group.charge.is_some()) {
             group.update_charge(&self.budget);
         }
         result
@@ -383,6 +393,9 @@ impl Coordinator {
             if pass.expires {
                 let remaining = RECORDS_PER_TICK.saturating_sub(records.len());
                 is_complete &= group.expire(&group_id, context, &self.config, remaining, records);
+            }
+            if group.charge.is_some() {
+                group.update_charge(&self.budget);
             }
             if is_complete {
                 pass.after = Some(group_id.clone());

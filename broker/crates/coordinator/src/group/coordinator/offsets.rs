@@ -120,6 +120,13 @@ impl Offsets {
         known.into_iter().flat_map(|it| it.partitions.values())
     }
 
+    /// The total of what each offset's metadata has beyond `allowance` bytes.
+    pub(super) fn metadata_bytes_beyond(&self, allowance: usize) -> usize {
+        let all = self.by_topic.values().flat_map(|it| it.partitions.values());
+        all.map(|it| it.metadata.len().saturating_sub(allowance))
+            .sum()
+    }
+
     /// Records the topic id of a replayed offset.
     pub(super) fn set_topic_id(&mut self, topic: &str, topic_id: TopicId) {
         if let Some(known) = self.by_topic.get_mut(topic) {

@@ -1,7 +1,8 @@
 //! The commands for a share group. Each of its share-partitions is stored as a committed offset.
 
+use corelog_collections::DynSort;
 use corelog_config::ShareGroupConfig;
-use corelog_protocol::{ErrorCode, LeaderEpoch, Offset};
+use corelog_protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 use corelog_types::TopicPartition;
 
 use super::group::{Group, GroupContext, Members, max_tombstones_per_batch};
@@ -31,12 +32,12 @@ impl Coordinator {
         let mut all = AllShareOffsets::default();
         let mut remaining = most;
         for (group_id, group) in self.groups.iter().filter(|(_, it)| it.is_share_group()) {
-            let count = group.offsets.current(topics).count();
+            let offsets = describe_offsets(&group.offsets, topics);
+            let count = offsets.len();
             if count > remaining || all.left_out > 0 {
                 all.left_out += count;
             } else if count > 0 {
                 remaining -= count;
-                let offsets = describe_offsets(&group.offsets, topics);
                 all.groups.push((group_id.clone(), offsets));
             }
         }
@@ -47,6 +48,24 @@ impl Coordinator {
 impl Group {
     pub(super) fn is_share_group(&self) -> bool {
         matches!(self.members, Members::Share(_))
+    }
+
+    /// What a backup keeps of a share group.
+    pub(super) fn start_offsets(
+        &self,
+        topics: &Topics,
+    ) -> Vec<(TopicId, PartitionIndex, OffsetAndMetadata)> {
+        let described = describe_offsets(&self.offsets, topics).into_iter();
+        Vec::from_iter(described.map(|it| {
+            let start = OffsetAndMetadata {
+                offset: it.start_offset.get(),
+                leader_epoch: it.leader_epoch,
+                metadata: String::new(),
+                committed_at: Timestamp::new(0),
+                expires_at: None,
+            };
+            (it.partition.topic_id, it.partition.partition, start)
+        }))
     }
 
     /// Handles a share command. A new group becomes a share group only if the command succeeds.
@@ -256,9 +275,10 @@ fn delete_offsets(offsets: &mut Offsets, only: Option<&str>, scope: &mut GroupCo
     offsets.delete_topics(scope.group_id, is_selected, most, scope.records);
 }
 
+/// Includes the added partitions that no leader has loaded yet, since their start is known.
 fn describe_offsets(offsets: &Offsets, topics: &Topics) -> Vec<ShareOffset> {
     let current = offsets.current(topics);
-    Vec::from_iter(current.filter_map(|(topic, partition, committed)| {
+    let mut described = Vec::from_iter(current.filter_map(|(topic, partition, committed)| {
         let start_offset = Offset::from_sentinel(committed.offset)?;
         Some(ShareOffset {
             topic: topic.to_owned(),
@@ -270,7 +290,30 @@ fn describe_offsets(offsets: &Offsets, topics: &Topics) -> Vec<ShareOffset> {
             leader_epoch: committed.leader_epoch,
             done: done_offsets(start_offset, committed).ok(),
         })
-    }))
+    }));
+    let mut added = Vec::new();
+    for of_topic in described.chunk_by(|one, next| one.topic == next.topic) {
+        let (name, topic_id) = (&of_topic[0].topic, of_topic[0].partition.topic_id);
+        let count = topics.get(name).map_or(0, |it| it.partitions);
+        for index in initial_partitions(offsets, name, topics).max(0)..count {
+            let partition = TopicPartition {
+                topic_id,
+                partition: PartitionIndex::new(index),
+            };
+            if offsets.get(name, partition).is_none() {
+                added.push(ShareOffset {
+                    topic: name.clone(),
+                    partition,
+                    start_offset: Offset::ZERO,
+                    leader_epoch: None,
+                    done: Some(0),
+                });
+            }
+        }
+    }
+    described.append(&mut added);
+    described.dyn_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    described
 }
 
 fn done_offsets(

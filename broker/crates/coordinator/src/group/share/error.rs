@@ -26,7 +26,7 @@ pub enum ShareError {
     Full(usize),
     #[error("a member's metadata may take at most {0} bytes: subscribe to fewer topics")]
     MemberTooLarge(usize),
-    #[error("the share group has {0} members: stop them first")]
+    #[error("the share group still has members ({0}): stop them first")]
     NotEmpty(usize),
     #[error(
         "the share group's coordinator has just started, and waits two heartbeat intervals for \

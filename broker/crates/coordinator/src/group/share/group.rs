@@ -35,6 +35,8 @@ struct Member {
     sent_epoch: i32,
     /// The version of the topics from which its assignment was computed.
     topics_version: i64,
+    /// It keeps partitions whose next owner has yet to learn of them.
+    is_handing_over: bool,
     session_end: Instant,
     charged_bytes: usize,
 }
@@ -159,24 +161,47 @@ impl ShareGroup {
     fn reassign(&mut self, index: usize, topics: &Topics) -> bool {
         let member = &self.members[index];
         let has_epoch = member.described.member_epoch == self.epoch;
-        if has_epoch && member.topics_version == topics.version() {
+        if has_epoch && member.topics_version == topics.version() && !member.is_handing_over {
             return false;
         }
-        let assignment = self.assignment(index, topics);
+        let mut assignment = self.target(index, topics);
+        let is_handing_over = self.keep_uncovered(index, &mut assignment, topics);
         let has_changed = assignment != member.described.assignment;
         if has_epoch && has_changed {
             self.raise_epoch();
         }
         let member = &mut self.members[index];
+        member.is_handing_over = is_handing_over;
         member.topics_version = topics.version();
         member.described.member_epoch = self.epoch;
         member.described.assignment = assignment;
         has_changed
     }
 
+    /// Adds the member's present partitions that no other member has, because nobody would fetch
+    /// them until their next owner's heartbeat. Returns whether there are any.
+    fn keep_uncovered(&self, index: usize, assignment: &mut Partitions, topics: &Topics) -> bool {
+        let (member, before) = (&self.members[index], assignment.len());
+        for id in &member.described.assignment {
+            let mut owners = self
+                .members
+                .iter()
+                .filter(|it| it.described.assignment.contains(id));
+            if !assignment.contains(id)
+                && topics
+                    .name(id.topic_id)
+                    .is_some_and(|name| member.reads(name))
+                && owners.nth(1).is_none()
+            {
+                assignment.insert(*id);
+            }
+        }
+        assignment.len() > before
+    }
+
     /// Of a topic with `m` subscribers and `p` partitions, subscriber `i % m` gets partition
     /// `i % p`, for all `i < max(m, p)`.
-    fn assignment(&self, index: usize, topics: &Topics) -> Partitions {
+    fn target(&self, index: usize, topics: &Topics) -> Partitions {
         let mut assignment = Partitions::new();
         for name in &self.members[index].described.subscribed_topic_names {
             let Some(topic) = topics.get(name).filter(|topic| topic.partitions > 0) else {
@@ -243,14 +268,15 @@ impl Member {
             },
             sent_epoch: ShareHeartbeat::JOIN,
             topics_version: 0,
+            is_handing_over: false,
             session_end: now,
             charged_bytes: 0,
         }
     }
 
-    fn reads(&self, topic: &String) -> bool {
+    fn reads(&self, topic: &str) -> bool {
         let names = &self.described.subscribed_topic_names;
-        names.binary_search(topic).is_ok()
+        names.binary_search_by(|it| it.as_str().cmp(topic)).is_ok()
     }
 
     /// Returns whether the subscription has changed.

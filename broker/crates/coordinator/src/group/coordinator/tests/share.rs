@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use corelog_config::ByteSize;
 use corelog_protocol::ErrorCode::{
     self, CoordinatorLoadInProgress, FencedLeaderEpoch, FencedMemberEpoch, FencedStateEpoch,
     GroupIdNotFound, GroupMaxSizeReached, InvalidRequest, NonEmptyGroup, UnknownMemberId,
@@ -150,6 +151,50 @@ fn every_member_and_every_partition_is_assigned() {
 }
 
 #[test]
+fn a_member_keeps_a_partition_until_its_next_owner_has_it() {
+    let mut fixture = Fixture::new();
+    // Member `a` moves the others' ranks. A member may always join again.
+    for (member, partitions) in [
+        ("b", &[0, 1, 2][..]),
+        ("c", &[1]),
+        ("b", &[0, 2]),
+        ("a", &[0]),
+        ("b", &[1, 2]),
+        ("b", &[1, 2]),
+        ("c", &[2]),
+        ("b", &[1]),
+    ] {
+        let (_, assigned) = fixture.share_heartbeat(member, 0).unwrap();
+        assert_eq!(assigned.unwrap(), partitions, "{member}");
+    }
+}
+
+#[test]
+fn large_states_keep_new_share_partitions_out_and_are_always_written() {
+    let mut config = CoordinatorConfig::default();
+    config.classic.max_metadata = ByteSize::kib(20);
+    config.classic.max_record = ByteSize::kib(20);
+    let mut fixture = Fixture::with(config);
+    fixture.share_heartbeat("a", 0).unwrap();
+    fixture.load_state(0, 1).unwrap();
+    let mut other = fixture.share_partition();
+    other.partition = partition(1);
+    let load = ShareCommand::Load(LoadState {
+        partition: other,
+        leader_epoch: LeaderEpoch::new(0),
+        token: 2,
+        initial_offset: Some(Offset::ZERO),
+    });
+    let full = Some(GroupMaxSizeReached);
+    for (sequence, pairs, error) in [(1, 10_000, full), (2, 16_000, full), (3, 1, None)] {
+        fixture
+            .write_state(1, sequence, state(100, &"a.".repeat(pairs)))
+            .unwrap();
+        assert_eq!(fixture.share(load.clone()).err(), error);
+    }
+}
+
+#[test]
 fn a_refused_command_creates_no_group_and_no_member() {
     let mut fixture = Fixture::with(CoordinatorConfig {
         share_max_size: 1,
@@ -158,6 +203,10 @@ fn a_refused_command_creates_no_group_and_no_member() {
     assert_eq!(fixture.share_heartbeat("", 0), Err(InvalidRequest));
     assert_eq!(fixture.share_heartbeat("a", 1), Err(GroupIdNotFound));
     assert_eq!(fixture.load_state(0, 1), Err(GroupIdNotFound));
+    assert_eq!(
+        fixture.share(ShareCommand::AlterOffsets(Vec::new())),
+        Err(GroupIdNotFound)
+    );
     for names in [vec![], vec!["t".repeat(30_000); 200]] {
         let mut joining = heartbeat("a", 0);
         joining.subscribed_topic_names = Some(names);
@@ -261,6 +310,9 @@ fn only_a_partition_that_was_added_to_a_known_topic_starts_at_its_first_record()
     };
     fixture.topics = Topics::new(2, [("orders".into(), grown)]);
     fixture.reset_state(6).unwrap();
+    let backup = fixture.coordinator.committed_page(&fixture.topics, None, 1);
+    let starts = backup[0].offsets.iter().map(|it| (it.1.get(), it.2.offset));
+    assert_eq!(Vec::from_iter(starts), [(0, 6), (3, 0), (4, 0)]);
     for (index, start_offset) in [(4, 0), (2, 100), (3, 0)] {
         fixture.move_coordinator();
         let leader_epoch = LeaderEpoch::new(0);
