@@ -113,6 +113,28 @@ fn a_session_needs_its_epoch_and_room_on_the_broker() {
 }
 
 #[test]
+fn a_session_with_too_many_partitions_ends_after_its_acknowledgements() {
+    let queue = Queue::start("");
+    queue.produce(0, &["job"; 2]);
+    let mut member = queue.member("a");
+    assert_eq!(member.fetch(&[]).acquired, [(0, 1, 1)]);
+    let unknown = (2..1000).map(|partition_index| share_fetch::FetchPartition {
+        partition_index,
+        ..Default::default()
+    });
+    member.request.max_wait_ms = 0;
+    member.request.topics = vec![share_fetch::FetchTopic {
+        topic_id: queue.topic_id,
+        partitions: unknown.collect(),
+    }];
+    assert_eq!(
+        member.fetch(&[(0, 0, &[ACCEPT])]).error,
+        ErrorCode::ShareSessionLimitReached
+    );
+    assert_eq!(queue.member("b").fetch(&[]).acquired, [(1, 1, 2)]);
+}
+
+#[test]
 fn a_session_serves_any_connection_and_ends_with_the_one_that_opened_it() {
     let queue = Queue::start("");
     queue.produce(0, &["job"; 3]);
@@ -131,13 +153,15 @@ fn a_session_serves_any_connection_and_ends_with_the_one_that_opened_it() {
     let mut again = queue.member("a");
     assert_eq!(again.fetch(&[]).acquired, [(2, 2, 2)]);
     drop(opener);
+    again.request.share_session_epoch = 0;
+    assert_eq!(again.fetch(&[]).acquired, [(2, 2, 3)]);
     again.request.max_wait_ms = i32::MAX;
     again.send_fetch(&[]);
     drop(again);
     let mut other = queue.member("b");
     // Less than the time for which a closing connection may finish its requests.
     other.request.max_wait_ms = 4000;
-    assert_eq!(other.fetch(&[]).acquired, [(2, 2, 3)]);
+    assert_eq!(other.fetch(&[]).acquired, [(2, 2, 4)]);
 }
 
 #[test]

@@ -217,12 +217,6 @@ impl ShareSession {
         }
     }
 
-    pub fn forget_all(&mut self) {
-        while let Some((&id, _)) = self.entries.first_key_value() {
-            self.forget(id);
-        }
-    }
-
     /// Sorted by id.
     pub fn partitions(&self) -> impl Iterator<Item = TopicPartition> {
         self.entries.keys().copied()

@@ -23,8 +23,7 @@ use crate::send_buffer::SendBuffer;
 pub struct ShareReply {
     api: KafkaApi,
     reply_to: ReplyTo,
-    /// Fails the whole request, which then has no partitions.
-    pub(super) error: Option<ApiError>,
+    error: Option<ApiError>,
     pub(super) throttle_time_ms: i32,
     pub(super) lock_duration: Duration,
     partitions: Vec<PartitionReply>,
@@ -52,6 +51,12 @@ impl ShareReply {
             lock_duration: Duration::ZERO,
             partitions: Vec::new(),
         })
+    }
+
+    /// Fails the whole request.
+    pub(super) fn fail(&mut self, error: ApiError) {
+        self.error = Some(error);
+        self.partitions.clear();
     }
 
     /// Adds a partition. If it is added again, the later entry replaces this one, but for an

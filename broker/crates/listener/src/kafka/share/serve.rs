@@ -30,7 +30,9 @@ pub(in crate::kafka) async fn handle(mut context: RequestContext) -> Result<Resp
         Ok(request) => serve_while_open(&context, request, &mut reply).await?,
         Err(error) => Err(error),
     };
-    reply.error = result.err();
+    if let Err(error) = result {
+        reply.fail(error);
+    }
     Ok(Response::Share(reply))
 }
 
@@ -74,16 +76,17 @@ async fn serve(
         &context.options().share_sessions,
     );
     let (mut session, guard) = owned.take(router, index, &request.key, epoch)?;
-    if context.api == KafkaApi::ShareFetch && epoch != CLOSING_EPOCH {
-        update_partitions(context, &mut session, &request)?;
-    }
+    let updated = match context.api == KafkaApi::ShareFetch && epoch != CLOSING_EPOCH {
+        true => update_partitions(context, &mut session, &request),
+        false => Ok(()),
+    };
     let acknowledgements = permitted_acknowledgements(context, request.partitions, epoch, reply);
     // Over its quota a member acquires nothing, but its acknowledgements count.
     let owed = request
         .fetch
         .as_ref()
         .and_then(|_| access.throttle_unless_waited());
-    let fetch = request.fetch.filter(|_| owed.is_none());
+    let fetch = request.fetch.filter(|_| owed.is_none() && updated.is_ok());
     let check_read = |topic| access.check_topic_id(Operation::Read, topic);
     let response = router
         .share_request(
@@ -94,6 +97,8 @@ async fn serve(
             &check_read,
         )
         .await;
+    // A session that lacks a partition must end, but the finished jobs need not repeat.
+    updated?;
     match epoch {
         CLOSING_EPOCH => router.close_share_session(*session).await,
         _ => guard.put_back(session, epoch),

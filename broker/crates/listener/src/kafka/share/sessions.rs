@@ -66,7 +66,7 @@ impl SessionSlot {
             State::Idle {
                 session,
                 next_epoch,
-            } if [next_epoch, OPENING_EPOCH, CLOSING_EPOCH].contains(&epoch) => {
+            } if epoch == next_epoch || epoch == CLOSING_EPOCH => {
                 drop(state);
                 return Ok((session, SessionGuard(Some(self))));
             }
@@ -143,19 +143,17 @@ impl OwnedSessions {
         epoch: i32,
     ) -> Result<(Box<ShareSession>, SessionGuard), ApiError> {
         let mut slots = self.get().slots.borrow_mut();
-        let own = slots
-            .iter()
-            .find(|it| it.key == *key && !it.has_ended())
-            .cloned();
         let indexed = || lock(&index.0).get(key).and_then(Weak::upgrade);
         if epoch != OPENING_EPOCH {
-            return own.or_else(indexed).ok_or_else(not_found)?.take(epoch);
+            let own = slots.iter().find(|it| it.key == *key && !it.has_ended());
+            return own
+                .cloned()
+                .or_else(indexed)
+                .ok_or_else(not_found)?
+                .take(epoch);
         }
-        // A member that starts over on the same connection keeps its locks.
-        if let Some(Ok((mut session, guard))) = own.map(|it| it.take(epoch)) {
-            session.forget_all();
-            return Ok((session, guard));
-        }
+        // Unlike in Kafka, the old session's locks end. A client that starts over has dropped its
+        // acknowledgements, as franz-go does whenever it joins a new coordinator.
         if let Some(replaced) = indexed() {
             *lock(&replaced.state) = State::Ended;
         }
@@ -171,7 +169,8 @@ impl OwnedSessions {
         Ok((session, SessionGuard(Some(slot))))
     }
 
-    /// Completes once the connection is closing. Its task has `flow`'s own waker slot.
+    /// Completes once the connection is closing. `flow` wakes only the connection's task, and not
+    /// its requests, so the connection calls [`OwnedSessions::wake_waiting_fetch`].
     pub(super) async fn closing(&self, flow: &FlowControl) {
         poll_fn(|context| {
             self.get().waiting_fetch.park(context);
