@@ -137,3 +137,8 @@ groups:
         annotations:
           summary: A transaction that no coordinator knew was aborted. Its records in other partitions may be committed.
           runbook: broker/docs/faults.md#open-transactions
+      - alert: CorelogDeadLettersDropped
+        expr: sum by (instance) (increase(corelog_share_dead_letters_dropped_total[1h])) > 0
+        annotations:
+          summary: A share group's topic for dead letters is missing or refuses them. The broker's log names the group and the offsets.
+          runbook: broker/docs/faults.md#dead-letters-are-dropped
