@@ -27,6 +27,8 @@ compiled=(franz-go sarama sarama-1.43 kafka-go java-4 java-3 java-2 kafka-tools 
 quick=(confluent-kafka kafkajs franz-go sarama sarama-1.43 kafka-go)
 # Clients that `--security` checks.
 secured=(kcat confluent-kafka kafka-python-3 kafkajs franz-go java-4 kafka-tools)
+# Clients that `--share-groups` checks.
+sharing=(confluent-kafka franz-go java-4)
 # Timeout for one client.
 client_seconds=900
 
@@ -113,7 +115,16 @@ install_go() {
         nice -n 10 go build -modfile="$modules" -o "$clients/go/$client" "./$program" || cat "$work/install-$client" >&3
     )
 }
-install_franz-go() { if [ "$security" ]; then install_go franz-go-login login; else install_go franz-go franz; fi; }
+install_franz-go() {
+    case $suite in
+    security) install_go franz-go-login login ;;
+    share-groups)
+        install_go franz-go-share-worker share_worker &&
+            go test -C "$here/go" -vet=off -c -o "$clients/go/franz-go-tests" github.com/twmb/franz-go/pkg/kgo
+        ;;
+    *) install_go franz-go franz ;;
+    esac
+}
 install_sarama() { install_go sarama sarama; }
 install_sarama-1.43() { install_go sarama-1.43 sarama sarama-1.43.mod; }
 install_kafka-go() { install_go kafka-go segmentio; }
@@ -133,7 +144,7 @@ install_java() {
     nice -n 10 javac -nowarn -d "$clients/$client" -cp "$jars/*" -sourcepath "$here/java" "${sources[@]/#/$here/java/}" ||
         cat "$work/install-$client" >&3
 }
-install_java-4() { install_java java-4 kafka-4 Client4.java Login.java; }
+install_java-4() { install_java java-4 kafka-4 Client4.java Login.java ShareWorker.java; }
 install_java-3() { install_java java-3 client-3 Client3.java; }
 install_java-2() { install_java java-2 client-2 Client2.java; }
 install_kafka-tools() { install_java kafka-tools kafka-4 Tools.java KafkaBroker.java Login.java; }
@@ -207,6 +218,8 @@ run_security() {
     [ ! -d "$clients/node" ] || cp "$here/node/login.mjs" "$clients/node"
     CLIENTS=$clients python3 "$here/security" "$@"
 }
+
+run_share-groups() { CLIENTS=$clients python3 "$here/share_groups" "$@"; }
 
 run_real-lines() {
     if installed kcat; then

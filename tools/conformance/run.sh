@@ -1,13 +1,15 @@
 #!/usr/bin/env bash
 # Has real Kafka clients do their ordinary work with a fresh broker, and checks what comes out.
 #
-#   run.sh [--only CLIENT]... [--quick] [--security] [--checks NAMES] [--brokers N] [--clients DIR] [--table] [DIR]
+#   run.sh [--only CLIENT]... [--quick] [--security | --share-groups] [--checks NAMES] [--brokers N] [--clients DIR]
+#          [--table] [DIR]
 #
 #   DIR            folder of the binaries corelog-broker and corelog, or the broker itself with corelog
 #                  beside it (default: $CORELOG_BROKER, then target/release)
 #   --only CLIENT  only this client (see `all` in clients.sh); may be repeated
 #   --quick        only the clients that take little time
 #   --security     checks TLS, logins and ACLs instead, with the clients `secured` of clients.sh
+#   --share-groups checks share consumers under kills instead, with the clients `sharing` of clients.sh
 #   --checks NAMES only the checks whose names begin with one of these, separated by |, such as `transactions`
 #   --brokers N    a cluster of so many brokers in the place of one, with up to three replicas (default: 1)
 #   --clients DIR  keep the installed clients there, for the next run (default: a temporary folder)
@@ -38,7 +40,7 @@ usage() {
 
 . "$here/clients.sh"
 
-only=() brokers=1 checks='' clients='' table='' security='' binaries=${CORELOG_BROKER:-$here/../../target/release}
+only=() brokers=1 checks='' clients='' table='' suite='' binaries=${CORELOG_BROKER:-$here/../../target/release}
 # The broker would parse this variable as a setting.
 unset CORELOG_BROKER
 while [ $# -gt 0 ]; do
@@ -60,7 +62,8 @@ while [ $# -gt 0 ]; do
         brokers=$2 && shift
         ;;
     --quick) only+=("${quick[@]}") ;;
-    --security) security=yes ;;
+    --security) suite=security suite_clients=("${secured[@]}") ;;
+    --share-groups) suite=share-groups suite_clients=("${sharing[@]}") ;;
     --table) table=yes ;;
     -*) usage ;;
     *) binaries=$1 ;;
@@ -68,9 +71,9 @@ while [ $# -gt 0 ]; do
     shift
 done
 # The table needs a full run against a single broker.
-[[ ! $table || (${#only[@]} = 0 && ! $checks && ! $security && $brokers = 1) ]] || usage
-if [ "$security" ]; then
-    all=("${secured[@]}")
+[[ ! $table || (${#only[@]} = 0 && ! $checks && ! $suite && $brokers = 1) ]] || usage
+if [ "$suite" ]; then
+    all=("${suite_clients[@]}")
     for client in "${only[@]}"; do
         [[ " ${all[*]} " == *" $client "* ]] || usage
     done
@@ -246,13 +249,13 @@ summarize() {
     ! grep -q '^FAIL ' "$lines"
 }
 
-if [ "$security" ]; then
+if [ "$suite" ]; then
     ready=()
     for client in "${only[@]}"; do
         ! install "$client" || ready+=("$client")
     done
     if [ ${#ready[@]} -gt 0 ]; then
-        { run_security "${ready[@]}" || echo "FAIL broker security-checks"; } | tee -a "$lines" &
+        { "run_$suite" "${ready[@]}" || echo "FAIL broker $suite-checks"; } | tee -a "$lines" &
         wait
     fi
     tell_skipped

@@ -33,6 +33,7 @@ final class Client4 extends Client {
         Checks.check("subscription-by-the-broker-s-pattern", this::brokerPattern);
         new Administration(this).run();
         new TransactionAdministration(this).run(2);
+        ShareConsumers.run();
         Checks.checkIfNamed("verified-load", Duration.ofSeconds(300), VerifiedLoad::check);
         Checks.checkIfNamed("tiered-reads", TieredTopic.LIMIT, TieredTopic::checkReads);
     }

@@ -39,6 +39,7 @@ final class Tools {
         Checks.check("kafka-e2e-latency", Tools::latency);
         Checks.check("kafka-verifiable-producer-and-consumer", Tools::verifiable);
         Checks.check("kafka-streams-application-reset", Tools::streamsReset);
+        ShareTools.run();
         TransactionTools.run();
         TieredTools.run();
         if (Checks.BROKERS >= 3) {
@@ -51,7 +52,7 @@ final class Tools {
         return Tool.run(tool, withServer(arguments));
     }
 
-    private static Object[] withServer(Object... arguments) {
+    static Object[] withServer(Object... arguments) {
         var all = new ArrayList<Object>(List.of("--bootstrap-server", Checks.bootstrap));
         all.addAll(List.of(arguments));
         return all.toArray();
@@ -76,7 +77,7 @@ final class Tools {
     }
 
     /** Puts values of one line each into a topic, through the console producer. */
-    private static void produce(String topic, int count) throws Exception {
+    static void produce(String topic, int count) throws Exception {
         var values = IntStream.range(0, count).mapToObj(i -> "value " + i).toArray(String[]::new);
         Tool.runWithInput(lines(values), "ConsoleProducer", withServer("--topic", topic));
     }

@@ -34,6 +34,7 @@ from confluent_tiered import tiered_reads
 from confluent_transactions import Confluent
 from own_broker import OwnBroker
 from own_cluster import OwnCluster
+from share_guide import share_worker_of_the_manual
 from transactions import check_transactions
 
 admin = AdminClient({"bootstrap.servers": BOOTSTRAP})
@@ -614,6 +615,7 @@ def admin_delete_records():
     equal(refusal(admin.delete_records([TopicPartition(topic, 0, 1000)])), "OFFSET_OUT_OF_RANGE")
 
 
+check(share_worker_of_the_manual)
 check_transactions(Confluent(admin, new_topic))
 if "tiered-reads" in CHOSEN:
     check(tiered_reads)
