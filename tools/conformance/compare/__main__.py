@@ -16,8 +16,9 @@ import brokers
 import codec
 import differences
 import requests
+import share_groups
 import transactions
-from launcher import Failed, end_by_signals
+from launcher import START, Failed, end_by_signals
 
 NEAR_MS = 3_600_000
 CONCURRENT_TRANSACTIONS = 51
@@ -33,13 +34,19 @@ class Asker:
     def __call__(self, api, body):
         self._ask(api, body, self.versions[api])
 
+    def connect(self):
+        return brokers.Connection(self.broker, self.schemas)
+
     def once(self, api, body):
         self._ask(api, body, self.versions[api][-1:])
 
-    def step(self, api, name, body, version=None):
+    def step(self, api, name, body, version=None, connection=None):
         """Sends one version, by default the newest, and returns the response. Retries while a transaction is ending."""
         version = self.versions[api][-1] if version is None else version
-        answer = self.until(api, body, lambda answer: not answer or answer.get("ErrorCode") != CONCURRENT_TRANSACTIONS, version)
+        if connection:
+            answer = connection.ask(api, version, body)
+        else:
+            answer = self.until(api, body, lambda answer: not answer or answer.get("ErrorCode") != CONCURRENT_TRANSACTIONS, version)
         self.steps.append((f"{api} {name} v{version}", body, answer))
         return answer
 
@@ -48,9 +55,9 @@ class Asker:
         self.until(api, body, lambda answer: answer and part(answer)["ErrorCode"] in (0, but))
 
     def until(self, api, body, holds, version=None):
-        deadline = time.monotonic() + brokers.START_S
+        deadline = time.monotonic() + START
         while True:
-            connection = brokers.Connection(self.broker, self.schemas)
+            connection = self.connect()
             answer = connection.ask(api, self.versions[api][-1] if version is None else version, body)
             connection.close()
             if holds(answer):
@@ -61,7 +68,7 @@ class Asker:
 
     def topic_id(self, name):
         if name not in self.ids:
-            connection = brokers.Connection(self.broker, self.schemas)
+            connection = self.connect()
             answer = connection.ask("Metadata", 12, {"Topics": [{"Name": name}], "AllowAutoTopicCreation": False})
             connection.close()
             self.ids[name] = answer["Topics"][0]["TopicId"]
@@ -71,7 +78,7 @@ class Asker:
         number = self.numbers[api] = self.numbers.get(api, 0) + 1
         for version in versions:
             asked = body(version) if callable(body) else body
-            connection = brokers.Connection(self.broker, self.schemas)
+            connection = self.connect()
             try:
                 answer = connection.ask(api, version, asked)
             except (TimeoutError, ValueError) as error:
@@ -164,6 +171,7 @@ def ask_both(both, schemas):
     for asker in askers:
         requests.everything(asker)
         transactions.everything(asker)
+        share_groups.everything(asker)
     return [asker.steps for asker in askers]
 
 

@@ -8,6 +8,10 @@ from typing import NamedTuple
 
 from launcher import START, Process, StandaloneBroker, free_ports, run
 
+# Both brokers have these, so that the steps of share groups reach their limits soon.
+SHARE_SETTINGS = ["group.share.max.share.sessions=20", "group.share.max.size=20", "group.share.min.record.lock.duration.ms=1000",
+                  "group.share.heartbeat.interval.ms=500", "group.share.min.heartbeat.interval.ms=500"]
+
 
 class Broker(NamedTuple):
     """A process that speaks Kafka's protocol at `address`."""
@@ -21,7 +25,7 @@ def corelog(binary, folder):
     folder.mkdir()
     command = [binary, "--data-dir", folder / "data", "--cores", "1",
                "--set", "journal.file.bytes=4MiB", "--set", "num.partitions=1", "--set", "offsets.topic.num.partitions=1",
-               "--set", "transaction.state.log.num.partitions=1"]
+               "--set", "transaction.state.log.num.partitions=1", *(f"--set={it}" for it in SHARE_SETTINGS)]
     with StandaloneBroker(command, folder / "log") as process:
         host, port = process.addresses["kafka"].rsplit(":", 1)
         yield Broker("corelog", (host, int(port)))
@@ -45,7 +49,10 @@ transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
 transaction.state.log.num.partitions=1
 group.initial.rebalance.delay.ms=0
-""")
+share.coordinator.state.topic.replication.factor=1
+share.coordinator.state.topic.min.isr=1
+share.coordinator.state.topic.num.partitions=1
+""" + "\n".join(SHARE_SETTINGS))
     java = ["java", "-Xmx512m", "-cp", f"{Path(jars)}/*"]
     run([*java, "kafka.tools.StorageTool", "format", "-t", "4L6g3nShT-eMCtK--X86sw", "-c", properties], START)
     address = "127.0.0.1", port
@@ -82,4 +89,5 @@ class Connection:
         return response.read(answer[skipped:], version)
 
     def close(self):
+        self.answers.close()
         self.socket.close()

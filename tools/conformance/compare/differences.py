@@ -13,9 +13,9 @@ IDENTITY = ["ApiKey", "ResourceType", "ResourceName", "Name", "Topic", "TopicNam
 # Lists whose order is significant.
 ORDERED = {"Synonyms", "RecordErrors"}
 
-# Unsupported API keys: delegation tokens (38 to 41), and new group types and controller APIs.
+# Unsupported API keys: delegation tokens (38 to 41), the share coordinator, streams groups and controller APIs.
 # A missing version of any other API is a difference.
-NOT_SERVED = "38|39|40|41|7[6-9]|8[013-9]|9[0-4]"
+NOT_SERVED = "38|39|40|41|8[013-9]|9[34]"
 OWN_VALUES = "|".join(name.replace(".", r"\.") for name in (
     "advertised.listeners", "listeners", "remote.log.storage.system.enable", "listener.security.protocol.map",
     "log.dir", "log.dirs", "background.threads", "num.io.threads", "num.network.threads",
@@ -33,15 +33,16 @@ SHORTER_DEFAULTS = "|".join(map(re.escape, (
 REASONS = [
     ("", r"Message$", "the code decides; a text says more to people"),
     # Unsupported features.
-    ("^ApiVersions", rf"ApiKeys\[({NOT_SERVED})\]$", "share groups, delegation tokens and controllers are not served: clients go by this list"),
-    ("^ApiVersions", r"Features\[(share|streams|kraft|corelog)", "features of what is not served, and the feature level"),
+    ("^ApiVersions", rf"ApiKeys\[({NOT_SERVED})\]$", "the share coordinator, streams groups, delegation tokens and controllers are not served: clients go by this list"),
+    ("^ApiVersions", r"Features\[(streams|kraft|corelog)", "features of what is not served, and the feature level"),
     ("^DescribeConfigs 5", r"Configs\[[^\]]*\]$", "settings of parts that Corelog does not have, or sizes by itself; and its own"),
     ("^DescribeConfigs 5", rf"Configs\[({OWN_VALUES})\]\.Value$", "addresses, folders, cores and what each broker was started with; `null` where Kafka has the value in hours"),
     ("^DescribeConfigs 5", r"Configs\[controller\.(listener\.names|quorum\.voters)\]\.Value$", "Kafka was started with them; a single Corelog broker needs neither"),
     ("^DescribeConfigs 5", rf"Configs\[({SHORTER_DEFAULTS})\]\.Value$", "shorter defaults for a faster failover: see moving_from_kafka.md"),
+    ("^DescribeConfigs 5", r"socket\.(send|receive)\.buffer\.bytes\]\.Value$", "by default the kernel sizes socket buffers"),
     ("^DescribeConfigs 5", r"(ConfigSource|ReadOnly|ConfigType|Synonyms)$", "each broker shows its own configuration"),
     ("^DescribeConfigs 8", "", "each broker has loggers of its own"),
-    ("^DescribeConfigs 10", r"Configs\[(share|streams|errors)", "there are no groups of these kinds"),
+    ("^DescribeConfigs 10", r"Configs\[streams", "there are no groups of this kind"),
     # Settings.
     ("", r"Configs\[(durability|flush\.bytes)\]$", "settings of Corelog's own"),
     ("", r"Configs\[min\.insync\.replicas\](\.ConfigSource|\.Synonyms)?$", "Kafka 4.4 sets it for all brokers when it is formatted; the value is the same"),
@@ -70,9 +71,19 @@ REASONS = [
     ("^ElectLeaders", r"ReplicaElectionResults\[[^\]]*\]$", "topics of which no partition needed an election"),
     # Groups.
     ("^SyncGroup 1 v5", r"ErrorCode$", "the type of the protocol is missing, which no client leaves out"),
-    ("^ConsumerGroup", r"Epoch$", "epochs mean nothing but their order"),
+    ("^(Consumer|Share)Group", r"Epoch$", "epochs mean nothing but their order"),
     ("^ListGroups", r"Groups\[empty\]$", "a refused member leaves no group behind"),
     ("^DeleteGroups", r"\[offsets\]\.ErrorCode$", "a group goes with its last offset"),
+    # Share groups.
+    ("^DescribeShareGroupOffsets (deliveries/(behind-a-release|done)|poison|aborted_jobs)", r"StartOffset$", "Kafka stores a start offset only with the next acknowledgement; the lag is the same"),
+    ("^DescribeShareGroupOffsets bad_acknowledgements", r"(StartOffset|Lag)$", "so Kafka has none before the first acknowledgement"),
+    ("^DescribeShareGroupOffsets aborted_jobs", r"Partitions\[1\]$", "a partition that no member has fetched has no offset, whether it is listed or not"),
+    ("^DescribeShareGroupOffsets administration/named", r"LeaderEpoch$", "no leader has written since the reset"),
+    ("^DeleteShareGroupOffsets administration/twice", r"TopicId$", "of a topic with an error"),
+    ("^ShareAcknowledge bad_acknowledgements/below-the-start", r"ErrorCode$", "the member does not hold the record, which may have become a dead letter; Kafka says so only above the start offset"),
+    ("^ShareFetch sessions/open-again", r"Records(\[.*)?$", "a client that starts over has dropped its acknowledgements; Kafka lets their locks expire"),
+    ("^ShareFetch sessions/unknown-group", r"ErrorCode$", "Kafka has no code for it"),
+    ("^ShareFetch aborted_jobs/committed", r"(Records|Offset)$", "Kafka also delivers transaction markers, which clients skip"),
 ]
 
 

@@ -109,6 +109,8 @@ def topics(ask):
         ask.once("CreatePartitions", {
             "Topics": [{"Name": "orders", "Count": count, "Assignments": assignments}], "TimeoutMs": 10_000})
     ask("CreatePartitions", {"Topics": [{"Name": "missing", "Count": 3, "Assignments": None}], "TimeoutMs": 10_000})
+    # Kafka responds before its broker knows the new partition.
+    ask.until("Metadata", {"Topics": [{"Name": "orders"}]}, lambda answer: len(answer["Topics"][0]["Partitions"]) == 4)
     # Before version 4, Metadata always auto-creates the topic.
     named = lambda name: lambda version: (
         {"Topics": [{"Name": name}], "AllowAutoTopicCreation": False} if version >= 4 else {"Topics": [{"Name": "orders"}]})
