@@ -201,11 +201,15 @@ impl KafkaConnection {
         let length = self.socket.read_u32().await?;
         let mut frame = (&mut self.socket).take(length.into());
         // The protocol defines no tagged field for a response's header.
-        if length > MAX_RESPONSE_BYTES
-            || frame.read_i32().await? != self.correlation_id
+        if frame.read_i32().await? != self.correlation_id
             || (has_tagged_fields && frame.read_u8().await? != 0)
         {
             return Err(io::Error::other("the response is not in Kafka's protocol"));
+        }
+        if length > MAX_RESPONSE_BYTES {
+            return Err(io::Error::other(format!(
+                "the response has {length} bytes, and the limit is {MAX_RESPONSE_BYTES}"
+            )));
         }
         let mut body = Vec::with_capacity((length as usize).min(2 * self.largest_body));
         frame.read_to_end(&mut body).await?;
