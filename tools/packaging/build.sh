@@ -72,7 +72,7 @@ deb() {
     architecture=$(dpkg --print-architecture)
     install -D -t "$root/usr/bin" "$programs"/corelog*
     install -D -m 0644 "$here/corelog.toml" "$root/etc/corelog/corelog.toml"
-    install -D -m 0644 "$here/corelog.service" "$root/usr/lib/systemd/system/corelog.service"
+    install -D -m 0644 -t "$root/usr/lib/systemd/system" "$here"/corelog{,-mirror}.service
     install -D -m 0644 -t "$root/usr/share/doc/corelog" \
         "$here/grafana.json" "$here/alerts.yml" "$programs"/{copyright,third-party-notices}
     # The pages keep their paths, so that the links between them work.

@@ -45,12 +45,13 @@ service_calls() {
     grep -v daemon-reload /run/calls || true
 }
 
-# Runs the unit's command as its user, and uses the broker as soon as it reports that it is ready.
-run_unit() {
-    python3 - "$1" << 'PYTHON'
-import os, socket, subprocess, sys
+# Runs the units' commands as their user. It uses the broker as soon as that reports that it is
+# ready, and mirrors a second broker into it.
+run_units() {
+    python3 - "$@" << 'PYTHON'
+import os, socket, subprocess, sys, time
 
-unit = dict(line.strip().split("=", 1) for line in open(sys.argv[1]) if "=" in line)
+unit, copier_unit = (dict(line.strip().split("=", 1) for line in open(it) if "=" in line) for it in sys.argv[1:])
 assert unit["Type"] == "notify"
 systemd = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
 systemd.bind("/run/notify")
@@ -64,6 +65,25 @@ while b"READY=1" not in systemd.recv(4096):
     pass
 assert os.path.exists("/var/lib/corelog/ports.json")
 subprocess.run(["corelog", "topic", "create", "packaged"], check=True)
+
+source = subprocess.Popen(
+    "corelog-broker --data-dir=/tmp/source --cores=1 --set=journal.file.bytes=4MiB --listen=127.0.0.1:19190 "
+    "--kafka-listen=127.0.0.1:19092 --http-listen=127.0.0.1:0".split(), stdout=subprocess.PIPE,
+)
+source.stdout.readline()
+subprocess.run("corelog -b 127.0.0.1:19190 topic create mirrored".split(), check=True)
+copier = subprocess.Popen(
+    copier_unit["ExecStart"].replace("$MIRROR_OPTIONS", "--source 127.0.0.1:19092").split(),
+    user=copier_unit["User"], group=copier_unit["User"], extra_groups=[], env={},
+)
+deadline = time.monotonic() + 120
+while b"mirrored" not in subprocess.check_output(["corelog", "topic", "list"]):
+    assert copier.poll() is None and time.monotonic() < deadline
+    time.sleep(0.2)
+for process in copier, source:
+    process.terminate()
+    assert process.wait() == 0
+
 broker.terminate()
 assert b"STOPPING=1" in systemd.recv(4096)
 sys.exit(broker.wait())
@@ -73,6 +93,7 @@ PYTHON
 check() {
     local allow=0 forbid=101 settings=/etc/corelog/corelog.toml
     local unit=/usr/lib/systemd/system/corelog.service
+    local copier=${unit%/*}/corelog-mirror.service services="corelog.service corelog-mirror.service"
     local link=/etc/systemd/system/multi-user.target.wants/corelog.service
     PATH=/run/bin:/usr/sbin:/usr/bin:/sbin:/bin:$PATH
     mkdir /run/bin
@@ -84,7 +105,7 @@ check() {
     [ -z "$(service_calls $allow --install /tmp/corelog.deb)" ] || fail "an installation started the service"
     [ "$(stat -c '%a %U:%G' $settings)" = "640 root:corelog" ] || fail "others can read the settings"
     if command -v systemd-analyze > /dev/null; then
-        systemd-analyze verify --man=no $unit
+        systemd-analyze verify --man=no $unit "$copier"
     fi
     dpkg-deb --extract /tmp/corelog.deb /tmp/files
     [ -s /tmp/files/usr/share/doc/corelog/broker/docs/operating.md ] || fail "the manual is missing"
@@ -92,17 +113,17 @@ check() {
     # A build without the client refuses the address before it prints its version.
     corelog-bench --brokers=kafka://localhost:9092 --version > /dev/null || fail "the load test has no Kafka client"
     chown corelog: /var/lib/corelog
-    run_unit $unit || fail "the unit's command does not serve"
+    run_units $unit "$copier" || fail "the units' commands do not serve and copy"
 
     echo '# mine' >> $settings
     mkdir -p "$(dirname $link)"
     ln -s $unit $link
     [ -z "$(service_calls $forbid --install /tmp/corelog.deb)" ] || fail "an upgrade ignored policy-rc.d"
     [ -z "$(service_calls $forbid --remove corelog)" ] || fail "a removal ignored policy-rc.d"
-    [ "$(service_calls $allow --install /tmp/corelog.deb)" = "try-restart corelog.service" ] ||
+    [ "$(service_calls $allow --install /tmp/corelog.deb)" = "try-restart $services" ] ||
         fail "an upgrade did not restart the service"
     [ "$(stat -c '%a %U:%G' $settings)" = "640 root:corelog" ] || fail "an upgrade opened the settings"
-    [ "$(service_calls $allow --remove corelog)" = "stop corelog.service" ] ||
+    [ "$(service_calls $allow --remove corelog)" = "stop $services" ] ||
         fail "a removal did not stop the service"
     grep -q '# mine' $settings || fail "an upgrade or a removal lost the settings"
     [ ! -e /usr/bin/corelog-broker ] || fail "a removal left the broker"
@@ -123,7 +144,7 @@ check() {
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 export here package work
-export -f fail enter_overlay service_calls run_unit check
+export -f fail enter_overlay service_calls run_units check
 unshare --mount --net --pid --fork --kill-child bash -euo pipefail -c enter_overlay
 python3 -B "$here/../manual" run "$work/tmp/files/usr/bin" "$here"/../../{README.md,broker/docs/start.md}
 echo "ok: $(basename "$package")"

@@ -23,7 +23,7 @@ users:
   secretName: ""
 
 admin:
-  # With `tls` or `users`, lowering `replicas` needs a Secret whose key `client.properties` logs in
+  # With `tls` or `users`, `mirror` and lowering `replicas` need a Secret whose key `client.properties` logs in
   # an administrator. Its other keys are files in /etc/corelog/admin. The truststore is that of `tls`.
   secretName: ""
 
@@ -37,6 +37,18 @@ objectStore:
   # A Secret whose key `store.properties` has the endpoint and keys for the setting
   # `remote.log.storage.url`. Its other keys are files in /etc/corelog/store. New keys need no restart.
   secretName: ""
+
+# Runs `corelog mirror run`, which copies another cluster into this one: see broker/docs/mirroring.md.
+mirror:
+  # The other cluster's bootstrap servers, in Kafka's protocol.
+  source: ""
+  # A Secret whose key `client.properties` logs in there. Its other keys are files in /etc/corelog/source.
+  secretName: ""
+  # More options, such as ["--topic=^orders"].
+  args: []
+  resources:
+    requests: {cpu: 200m}
+    limits: {memory: 256Mi}
 
 # A Service for each pod, for clients outside Kubernetes. These log in like all other clients, so
 # without `tls` or `users`, whoever reaches the Services may do everything.

@@ -15,6 +15,7 @@ import tempfile
 from pathlib import Path
 
 import chart
+from chart_mirror import check_mirror
 from checks import run
 from compose import Compose
 from container import Host
@@ -32,6 +33,7 @@ from single import check_single_brokers
 HERE = Path(__file__).resolve().parent
 CHECKS = {
     "single": check_single_brokers,
+    "chart-mirror": check_mirror,
     "chart-scaling": check_scaling,
     "chart-upgrade": check_released_chart,
 }

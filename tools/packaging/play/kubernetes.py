@@ -60,7 +60,7 @@ class Kubernetes(Deployment):
     def roll_out(self, meanwhile: Callable[[], None]) -> None:
         """Changes the pods' template while the first pod is down, and cannot start for a while."""
         api, [first, *others] = self.api, self.specs
-        rollout = self._start_rollout()
+        rollout = self.start_deployment("rollout")
         until("the rollout has nothing to do", lambda: "up to date" in rollout.log.read_text())
         self.remove(first, crash=True)
         api.revision += 1
@@ -75,7 +75,7 @@ class Kubernetes(Deployment):
         self._follow(rollout, others, meanwhile)
 
     def replace_outdated_pods(self, meanwhile: Callable[[], None]) -> None:
-        self._follow(self._start_rollout(), list(self.specs), meanwhile)
+        self._follow(self.start_deployment("rollout"), list(self.specs), meanwhile)
 
     def create_volume(self, volume: Path, target: str) -> None:
         self._brokers.create_volume(volume, target)
@@ -148,7 +148,8 @@ class Kubernetes(Deployment):
         spec = template.spec(self.host, name)
         for target, volume in spec.volumes.items():
             template.create_volume(volume, target)
-        spec.volumes[ACCOUNT] = self.api.issue_token(kinds, template.account)
+        if template.account:
+            spec.volumes[ACCOUNT] = self.api.issue_token(kinds, template.account)
         spec.environment |= self.api.environment
         return Container(self.host, spec)
 
@@ -161,11 +162,12 @@ class Kubernetes(Deployment):
                 if process.wait_for_exit(HOOK_TIMEOUT_S) != 0:
                     raise HookFailed(f"the hook {name} failed:\n{process.logged()}")
 
-    def _start_rollout(self) -> Container:
-        [deployment] = specs(self._kinds, "Deployment")
-        rollout = self._api_client(self._kinds, "rollout", deployment)
-        rollout.start()
-        return rollout
+    def start_deployment(self, suffix: str) -> Container:
+        deployments = self._kinds["Deployment"]
+        [name] = [it for it in deployments if it.endswith(suffix)]
+        pod = self._api_client(self._kinds, suffix, deployments[name]["spec"])
+        pod.start()
+        return pod
 
     def _follow(
         self, rollout: Container, outdated: list[str], meanwhile: Callable[[], None]
@@ -216,7 +218,7 @@ def parse(manifest: str) -> Kinds:
     require_known(
         kinds,
         "ConfigMap Deployment Job PodDisruptionBudget Role RoleBinding Service ServiceAccount "
-        "ServiceMonitor StatefulSet",
+        "PodMonitor ServiceMonitor StatefulSet",
     )
     return kinds
 
