@@ -1,0 +1,1 @@
+../../../broker/tests/launcher.py
