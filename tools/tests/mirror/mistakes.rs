@@ -121,3 +121,20 @@ fn a_promoted_topic_that_is_deleted_returns_only_on_request() {
     let _copier = target.mirror(&source, "--copy-again");
     target.until_copied(&source, "orders");
 }
+
+#[test]
+fn a_dry_run_names_the_rights_that_are_missing_at_the_source() {
+    let source = Site::start(&[
+        "super.users=User:admin",
+        "allow.everyone.if.no.acl.found=true",
+    ]);
+    source.run("topic create orders");
+    source.commit("billing", 0);
+    source.run("acl add User:ANONYMOUS describe,describe-configs topic orders");
+    source.run("acl add User:other read group billing");
+    source.run("acl mode enforce");
+    let check = format!("mirror run --dry-run --security none {}", source.as_source);
+    let target = Site::start(&[]);
+    target.fails(&check, "orders: the source refused Fetch");
+    target.fails(&check, "cannot copy the offsets of group billing");
+}

@@ -75,7 +75,8 @@ pub struct RunArguments {
     /// Also copy the topics that were promoted and then deleted here, as after a rehearsal.
     #[arg(long)]
     pub(super) copy_again: bool,
-    /// Only check disk space, settings, batch sizes and ACLs. Exits with 1 if there is a problem.
+    /// Only check disk space, settings, batch sizes, ACLs and the rights at the source. Exits with
+    /// 1 if there is a problem.
     #[arg(long)]
     pub dry_run: bool,
 }

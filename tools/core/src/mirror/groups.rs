@@ -16,6 +16,7 @@ use regex::Regex;
 
 use super::source::Source;
 use super::source::groups::SourceGroup;
+use crate::output;
 
 /// Each takes a connection to the source.
 const CONCURRENT_GROUPS: usize = 8;
@@ -76,6 +77,17 @@ impl GroupCopy<'_> {
             }
             copied
         })
+    }
+
+    /// Copies all groups of the source. Returns those that have moved, and the first error.
+    pub(super) async fn run_for_all(&self) -> (GroupsByTopic, Option<String>) {
+        let listed = self.source.groups().await;
+        let copied = self.run(listed.groups).await;
+        let error = match listed.error {
+            Some(error) => Some(format!("cannot list the source's groups: {error}")),
+            None => copied.failed.first().map(|it| output::chain(&it.1)),
+        };
+        (copied.moved, error)
     }
 
     fn includes(&self, group: &str) -> bool {

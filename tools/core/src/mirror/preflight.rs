@@ -2,19 +2,26 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
+use std::time::Duration;
 
 use anyhow::{Context, bail};
-use corelog_client::{Admin, AdminError, ConfigResource, ErrorCode, Mirror, NewMirror};
+use corelog_client::{
+    Admin, AdminError, ConfigResource, ErrorCode, Mirror, NewMirror, Offset, PartitionIndex,
+    TopicPartition,
+};
 use corelog_config::REMOTE_STORAGE;
+use corelog_protocol::kafka::KafkaApi;
 use indicatif::HumanBytes;
 use serde::Serialize;
 
 use super::acls::{Acls, not_copied};
 use super::arguments::{RunArguments, Security};
+use super::groups::GroupCopy;
 use super::problem::Problem;
 use super::settings::{TOPICS_PER_REQUEST, TopicSettings};
-use super::source::Source;
+use super::source::fetch::{FetchPosition, FetchSession};
 use super::source::metadata::{SourceMetadata, SourceTopic};
+use super::source::{Source, SourceError};
 use super::{STATE_TOPIC, some_of};
 use crate::output::TextWriter;
 
@@ -105,6 +112,11 @@ impl Preflight {
                 .result
                 .problems
                 .push(format!("the check is incomplete: {error:#}"));
+        }
+        // A running copier reports these by itself.
+        if arguments.dry_run {
+            check.records(&topics).await;
+            check.groups().await;
         }
         Ok(check.result)
     }
@@ -228,6 +240,65 @@ impl Check<'_> {
         self.disk_space(on_disk)
             .await
             .context("the disk space is unknown")
+    }
+
+    /// Fetches from each topic, to see whether the source's user may read it.
+    async fn records(&mut self, topics: &[&SourceTopic]) {
+        let (mut sessions, mut forbidden) = (HashMap::new(), Vec::new());
+        for topic in topics {
+            if let Some(leader) = topic.partitions.first().and_then(|it| it.leader) {
+                let position = FetchPosition {
+                    topic_id: topic.id,
+                    offset: Offset::ZERO,
+                    current_leader_epoch: None,
+                    last_fetched_epoch: None,
+                    max_bytes: 1,
+                };
+                let session = sessions
+                    .entry(leader)
+                    .or_insert_with(|| FetchSession::new(leader));
+                session.set(
+                    &TopicPartition::new(&*topic.name, PartitionIndex::ZERO),
+                    position,
+                );
+            }
+        }
+        let code = ErrorCode::TopicAuthorizationFailed;
+        for session in sessions.values_mut() {
+            match Box::pin(session.fetch(self.source, 1, Duration::ZERO)).await {
+                Ok(fetched) => forbidden.extend(
+                    fetched
+                        .into_iter()
+                        .filter(|it| it.error == Some(code))
+                        .map(|it| it.partition.topic),
+                ),
+                Err(error) => self
+                    .result
+                    .problems
+                    .push(format!("cannot fetch from the source: {error}")),
+            }
+        }
+        if !forbidden.is_empty() {
+            let error = SourceError::Refused {
+                api: KafkaApi::Fetch,
+                code,
+            };
+            self.result
+                .problems
+                .push(format!("{}: {error}", some_of(&forbidden)));
+        }
+    }
+
+    async fn groups(&mut self) {
+        // Without mirrors, it only reads the source.
+        let copy = GroupCopy {
+            source: self.source,
+            admin: self.admin,
+            mirrors: HashMap::new(),
+            excluded: &self.arguments.source.excluded_groups,
+            require_stable: false,
+        };
+        self.result.problems.extend(copy.run_for_all().await.1);
     }
 
     /// The largest request, and the number of a new mirror's replicas.

@@ -236,7 +236,6 @@ impl Copier<'_> {
     async fn copy_groups(&self) {
         loop {
             sleep(self.arguments.interval).await;
-            let listed = self.source.groups().await;
             let mirrors = self.topics.borrow().copied_ends();
             let copy = GroupCopy {
                 source: &self.source,
@@ -245,13 +244,9 @@ impl Copier<'_> {
                 excluded: &self.arguments.source.excluded_groups,
                 require_stable: false,
             };
-            let mut copied = copy.run(listed.groups).await;
-            let error = match listed.error {
-                Some(error) => Some(format!("cannot list the source's groups: {error}")),
-                None => copied.failed.first().map(|it| output::chain(&it.1)),
-            };
+            let (mut moved, error) = copy.run_for_all().await;
             for (name, topic) in &mut self.topics.borrow_mut().by_name {
-                if let Some(moved) = copied.moved.remove(name).or(error.is_none().then(Vec::new)) {
+                if let Some(moved) = moved.remove(name).or(error.is_none().then(Vec::new)) {
                     topic.moved_groups = moved;
                     topic.moved_groups.truncate(MAX_MOVED_GROUPS);
                 }

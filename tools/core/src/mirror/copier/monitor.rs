@@ -10,12 +10,15 @@ use tokio::time::{Instant, sleep};
 use super::progress::Progress;
 use super::{Copier, MetricsPage, metrics};
 use crate::args::Format;
+use crate::mirror::problem::Failure;
 use crate::mirror::watch::left_behind;
-use crate::mirror::{now, some_of};
+use crate::mirror::{Millis, now, some_of};
 use crate::output;
 
 /// Once the copier has caught up, it prints its progress only this often.
 const STEADY_INTERVAL: Duration = Duration::from_secs(60);
+/// A leader change causes a shorter failure, which is not printed.
+const LASTING_MS: Millis = 3000;
 /// In one interval. `status` shows all.
 const MAX_PRINTED_PROBLEMS: usize = 10;
 
@@ -108,10 +111,11 @@ impl Monitor {
     /// Prints each problem when it appears.
     fn print_problems(&mut self, copier: &Copier<'_>) {
         let (topics, refusals, now) = (copier.topics.borrow(), copier.refusals.borrow(), now());
+        let lasts = |it: &Failure| now - it.since >= LASTING_MS;
         let mut problems: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         for (name, topic) in &topics.by_name {
             let report = topic.report(None, None, now);
-            let problem = match (report.stop, report.failure, report.lag) {
+            let problem = match (report.stop, report.failure.filter(lasts), report.lag) {
                 (Some(stop), ..) => format!("stopped: {stop}"),
                 (_, Some(failure), _) => format!("retrying: {}", failure.message),
                 (.., Some(lag @ 1..)) if topic.is_promoted() => left_behind(lag).to_string(),
@@ -125,7 +129,7 @@ impl Monitor {
                 .or_default()
                 .push(name);
         }
-        for failure in copier.shared_failures() {
+        for failure in copier.shared_failures().filter(lasts) {
             problems.insert(format!("retrying: {}", failure.message), Vec::new());
         }
 
