@@ -1,0 +1,64 @@
+#!/usr/bin/env python3
+"""Measures Java's share consumer on Kafka and on Corelog, each on one core with the client on another.
+
+Each load is a new group that processes the backlog of one partition. The first round warms up the JVMs, and is not counted.
+"""
+
+import argparse
+import os
+import sys
+import tempfile
+from pathlib import Path
+
+from launcher import START, Command, Failed, end_by_signals, run
+from markdown_tables import spread, table
+from peers import CLIENT_CORE, PEERS, ROOT, Broker, corelog, serving
+
+# A member may get its assignment only with its second heartbeat.
+SETTINGS = "group.share.heartbeat.interval.ms=500", "group.share.min.heartbeat.interval.ms=500", "offsets.topic.num.partitions=1"
+KAFKA_SETTINGS = [f"share.coordinator.state.topic.{it}=1" for it in ("replication.factor", "min.isr", "num.partitions")]
+
+
+def measure(broker: Broker, jars: Path, seconds: float, rounds: int) -> dict[str, list[float]]:
+    # The previous broker's dirty pages must not slow this one.
+    os.sync()
+    # On one core, the optimising compiler would take the client's time for minutes.
+    java = "java", "-Xmx1G", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=off", "-cp", f"{jars}/*"
+    arguments = broker.address.removeprefix("kafka://"), broker.process.pid, seconds, 1 + rounds
+    command: Command = ["taskset", "-c", CLIENT_CORE, *java, Path(__file__).with_name("ShareLoad.java"), *map(str, arguments)]
+    figures: dict[str, list[float]] = {}
+    for line in run(command, (1 + rounds) * (START + 10 * seconds)).splitlines():
+        name, value = line.split("\t")
+        figures.setdefault(name, []).append(float(value))
+    return {name: values[1:] for name, values in figures.items()}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("jars", type=Path, help="Kafka's jars, as tools/conformance/run.sh installs them in kafka-4")
+    parser.add_argument("--binaries", type=Path, default=ROOT / "target/release")
+    parser.add_argument("--folder", type=Path, default=Path(tempfile.gettempdir()), help="on the disk to be measured")
+    parser.add_argument("--seconds", type=float, default=10, help="of each load")
+    parser.add_argument("--rounds", type=int, default=3)
+    options = parser.parse_args()
+    program = [options.binaries / "corelog-broker", *(f"--set={it}" for it in SETTINGS)]
+    columns = {}
+    for peer, installed, value in (
+        (corelog(program), program, "kafka://"),
+        (PEERS["kafka"], options.jars, "\n".join([*SETTINGS, *KAFKA_SETTINGS])),
+    ):
+        with serving(peer, installed, value, options.folder) as broker:
+            columns[peer.name] = measure(broker, options.jars, options.seconds, options.rounds)
+    rows = [
+        [name, *(spread(it[name], "{:,.0f}" if min(values) >= 10 else "{:.2f}") for it in columns.values())]
+        for name, values in columns["Corelog"].items()
+    ]
+    table(["figure", *columns], rows)
+
+
+if __name__ == "__main__":
+    end_by_signals()
+    try:
+        main()
+    except Failed as why:
+        sys.exit(str(why))
