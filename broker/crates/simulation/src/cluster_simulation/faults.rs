@@ -97,7 +97,7 @@ async fn fault_duration() {
     pause(1..pick(&[50, 600, 2_500])).await;
 }
 
-async fn one_fault(cluster: Rc<Cluster>, node: Node) {
+pub(super) async fn one_fault(cluster: Rc<Cluster>, node: Node) {
     let cluster = &cluster;
     let machine = cluster.machine(node);
     let is_alone = cluster.plan.nodes == 1;

@@ -258,6 +258,12 @@ impl Model {
         breaks.iter().map(|it| it.kept).min()
     }
 
+    /// Whether a replica became leader that already had another record at this committed offset.
+    pub(crate) fn had_diverged_at(&self, partition_id: PartitionId, offset: Offset) -> bool {
+        let mut breaks = self.partitions.0[&partition_id].history.breaks.iter();
+        breaks.any(|it| (it.kept..it.diverged_end).contains(&offset))
+    }
+
     pub(crate) fn has_lost_some_of(&self, topic: &str) -> bool {
         let image = self.metadata.newest();
         let topic = image.as_ref().and_then(|it| it.topic(topic));

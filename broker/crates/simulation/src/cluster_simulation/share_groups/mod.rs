@@ -8,7 +8,8 @@
 //! - delivery counts survive failovers, and only a record that has failed becomes a dead letter.
 //!
 //! A record may return after a reset, or after a permitted loss of its offset or of the group's
-//! state. A leader may drop its locks after it has warned of a failed write.
+//! state. A leader may drop its locks after it has warned of a failed write. After an unclean
+//! election, the group may skip records with which the new leader had diverged before it.
 //!
 //! [`scripted`] drives single sessions through rare races, and plants the canaries. In
 //! [`operations`] members work while disks fill up, replicas move and the cluster is upgraded.
@@ -25,14 +26,16 @@ mod settings;
 
 use std::rc::Rc;
 
+use corelog_coordinator::share::canary::{Canary, plant};
+use corelog_metadata::OFFSETS_TOPIC;
 use corelog_runtime::spawn;
 use futures_util::future::join;
 
 use super::cluster::Cluster;
-use super::plan::Plan;
-use super::random::{once_in, pause};
+use super::plan::{Plan, node_of};
+use super::random::{once_in, pause, pause_micros, pick};
 use super::runner::{self, RunReport};
-use super::{faults, run_seeds_with, tiered};
+use super::{CANARY_SEEDS, catch, faults, run_seeds_with, tiered};
 use queue::Queue;
 pub(super) use settings::ShareSettings;
 use settings::Special;
@@ -49,6 +52,7 @@ const COVERAGE: &[&str] = &[
     "deletions of records",
     "deliveries from the store",
     "failing disks",
+    "faults during a write",
     "gaps acknowledged",
     "kills",
     "leader transfers",
@@ -82,6 +86,18 @@ fn a_seed_is_deterministic() {
     run_seeds_with(1, &run_seed, 2, &[]);
 }
 
+#[test]
+fn random_faults_catch_an_answer_before_its_write() {
+    let words = "returns after its acknowledgement";
+    catch(
+        plant,
+        Canary::AnsweredBeforeWrite,
+        words,
+        CANARY_SEEDS,
+        &run_seed,
+    );
+}
+
 fn run_seed(seed: u64) -> Result<RunReport, String> {
     let plan = || Plan::share_groups().with_share_group(ShareSettings::draw());
     runner::simulate(seed, plan, |cluster| {
@@ -111,6 +127,7 @@ async fn run_under_faults(cluster: &Rc<Cluster>) {
             false,
         )));
     }
+    tasks.push(spawn(hit_writes(Rc::clone(&queue))));
     let members = async {
         if once_in(4) {
             let members = member::start_all(&queue);
@@ -130,4 +147,18 @@ async fn run_under_faults(cluster: &Rc<Cluster>) {
         tiered::store_of(cluster).heal();
     }
     queue.finish().await;
+}
+
+/// Faults at random times would seldom hit a leader or the coordinator while state is written.
+async fn hit_writes(queue: Rc<Queue>) {
+    let cluster = &queue.cluster;
+    loop {
+        pause(200..1_200).await;
+        let leader = queue.next_acknowledgement().await;
+        pause_micros(0..pick(&[300, 3_000, 10_000])).await;
+        let state = cluster.state(queue.first_partition(OFFSETS_TOPIC)).unwrap();
+        let coordinator = state.leader.map_or(leader, node_of);
+        cluster.model().count("faults during a write");
+        faults::one_fault(Rc::clone(cluster), pick(&[leader, coordinator])).await;
+    }
 }

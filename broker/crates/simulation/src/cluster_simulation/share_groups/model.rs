@@ -253,6 +253,12 @@ impl ShareModel {
         if (self.resets.get(&record.partition_id)).is_some_and(|it| record.offset < it.offset) {
             return Ok(());
         }
+        if self.all_of(record).is_empty()
+            && model.had_diverged_at(record.partition_id, record.offset)
+        {
+            model.count("records of a diverged leader skipped");
+            return Ok(());
+        }
         let is_accepted = |it: &Delivery| it.decision == Some(AcknowledgeType::Accept);
         let is_accepted = match may_be_forgotten {
             true => self.all_of(record).iter().any(is_accepted),

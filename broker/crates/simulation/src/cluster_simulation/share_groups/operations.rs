@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use corelog_controller::testing::alone::found;
 use corelog_metadata::{MetadataImage, OFFSETS_TOPIC, SHARE_GROUPS_LEVEL};
-use corelog_protocol::{Acks, ErrorCode};
+use corelog_protocol::{Acks, BrokerId, ErrorCode};
 use corelog_runtime::Storage;
 use corelog_runtime::sim::NetworkFaults;
 use futures_util::future::LocalBoxFuture;
@@ -76,16 +76,13 @@ fn the_queue_empties_while_the_balancer_moves_it() {
                 cluster.servers[node].is_in_service.set(true);
                 cluster.start(node);
             }
-            until(
-                queue,
-                "a new broker to lead the queue or its group",
-                &|image| {
-                    let topics = [JOBS, OFFSETS_TOPIC].map(|it| image.topic(it).unwrap());
-                    let partitions = topics.iter().flat_map(|it| &it.partitions);
-                    (partitions.filter_map(|it| it.leader))
-                        .any(|it| node_of(it) >= cluster.plan.founders)
-                },
-            )
+            let is_new = |id: &BrokerId| node_of(*id) >= cluster.plan.founders;
+            until(queue, "replicas and leaders on a new broker", &|image| {
+                let jobs = image.topic(JOBS).unwrap().partitions.iter();
+                let mut all = image.topics().flat_map(|it| &it.partitions);
+                jobs.flat_map(|it| &it.in_sync_replicas).any(is_new)
+                    && all.any(|it| it.leader.iter().any(is_new))
+            })
             .await;
         })
     });

@@ -1,6 +1,6 @@
 //! The topics and the share group of a run, and the check at its end.
 
-use std::cell::{RefCell, RefMut};
+use std::cell::{Cell, RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::rc::Rc;
@@ -9,13 +9,14 @@ use std::time::Duration;
 use corelog_metadata::OFFSETS_TOPIC;
 use corelog_protocol::native::ShareStartOffset;
 use corelog_protocol::{Acks, ErrorCode, Offset, PartitionIndex};
-use corelog_runtime::{Task, timeout};
+use corelog_runtime::{Notify, Task, timeout};
 
 use super::super::clients::client::{Client, UNLIMITED_TRIES};
 use super::super::clients::{admin, inspector, share, transactions};
 use super::super::cluster::Cluster;
 use super::super::faults;
 use super::super::model::{FetchedRecord, PartitionId, TransactionStatus, key_of};
+use super::super::plan::Node;
 use super::super::random::{draw, pause};
 use super::super::scenarios::within;
 use super::member;
@@ -33,6 +34,9 @@ pub(super) struct Queue {
     pub(super) topics: Vec<&'static str>,
     pub(super) partition_ids: Vec<PartitionId>,
     model: RefCell<ShareModel>,
+    /// The broker that was last sent acknowledgements, and the waiters for the next.
+    last_acknowledged: Cell<Node>,
+    acknowledged: Notify,
 }
 
 impl Queue {
@@ -58,6 +62,8 @@ impl Queue {
             topics,
             partition_ids,
             model: RefCell::new(ShareModel::new(cluster)),
+            last_acknowledged: Cell::new(0),
+            acknowledged: Notify::new(),
         };
         if settings.special == Some(Special::Expiring) {
             let expiring = queue.first_partition(OTHER_JOBS);
@@ -78,6 +84,17 @@ impl Queue {
     pub(super) fn start_producers(&self) -> Vec<Task<()>> {
         let has_transactions = self.settings.has_transactions;
         share::start(&self.cluster, self.partition_ids.clone(), has_transactions)
+    }
+
+    pub(super) fn note_acknowledgement(&self, node: Node) {
+        self.last_acknowledged.set(node);
+        self.acknowledged.notify_waiters();
+    }
+
+    /// Waits until a member sends acknowledgements, and returns their broker.
+    pub(super) async fn next_acknowledgement(&self) -> Node {
+        self.acknowledged.notified().await;
+        self.last_acknowledged.get()
     }
 
     /// Fails the run on an error that is neither retriable nor `possible`.
@@ -118,11 +135,12 @@ impl Queue {
     /// Heals all faults, lets the running members empty the queue, and checks every record.
     pub(super) async fn finish(&self) {
         let (cluster, mut client) = (&self.cluster, Client::new(&self.cluster));
-        cluster.has_client_faults.set(false);
         faults::heal(cluster);
         let waits_for = RefCell::default();
         let healthy = inspector::until_healthy(&mut client, &waits_for);
         self.in_time(&waits_for, healthy).await;
+        // Only now is no power cut pending, which a long fetch would not notice.
+        cluster.has_client_faults.set(false);
         if self.settings.has_transactions {
             within(cluster, "an abort", transactions::take_over(&mut client)).await;
         }
@@ -140,11 +158,16 @@ impl Queue {
     /// Adds a record to each partition, waits until the group has no lag, and checks every record.
     pub(super) async fn until_empty(&self) {
         let mut client = Client::new(&self.cluster);
-        let waits_for = RefCell::new("a partition takes no produce, or is not read".to_owned());
+        let waits_for = RefCell::new("a description, a produce or a read fails".to_owned());
         let emptied = async {
             let mut stored = Vec::new();
+            let before = share::describe(&mut client).await;
             for &id in &self.partition_ids {
-                while !share::produce(&mut client, id, 1, Acks::All).await {}
+                // After a permitted loss, the start offset is too high until the next load.
+                let old = before.iter().find(|it| (it.topic_id, it.partition) == id);
+                let end = self.cluster.model().partitions.committed_end(id);
+                let lost = old.map_or(0, |it| (it.start_offset.get() - end.get()).max(0));
+                while !share::produce(&mut client, id, lost as usize + 1, Acks::All).await {}
                 stored.extend(inspector::read(&mut client, id).await);
             }
             self.keep_readable(&mut stored);

@@ -56,6 +56,7 @@ impl Session {
         for (record, decision) in &acknowledgements {
             let id = self.held[&(record.partition_id, record.offset)];
             queue.model().acknowledging(id, *decision);
+            queue.note_acknowledgement(self.node);
         }
         let result = self.connection.send(&request, &acknowledgements).await?;
         for id in fetched.keys() {
