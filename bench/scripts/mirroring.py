@@ -4,7 +4,7 @@
 
 Each copies a backlog, of which the first half warms it up, and then follows 1,000 records a second.
 Both brokers share core 0. The copier has core 1, as has the native producer that it is compared with.
-It takes about three minutes, and needs a JDK, Maven and Python's confluent-kafka.
+It takes about two minutes, and needs a JDK, Maven and Python's confluent-kafka.
 """
 
 import argparse
@@ -180,7 +180,7 @@ def main(options: argparse.Namespace, folder: Path) -> None:
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--records", type=int, default=3_000_000, help="in the backlog, of 1 KiB each")
+    parser.add_argument("--records", type=int, default=2_000_000, help="in the backlog, of 1 KiB each")
     parser.add_argument("--seconds", type=int, default=10, help="of the measurement of the lag")
     parser.add_argument("--folder", type=Path, help="for the brokers' data")
     parser.add_argument("--cache", type=Path, default=Path.home() / ".cache/corelog-peers")
