@@ -22,11 +22,17 @@ fn two_copiers_copy_each_record_once_while_both_clusters_restart() {
         }
     }
     target.until_copied(&source, "orders");
+    assert!(!target.run("mirror status").contains("was deleted"));
     copiers.pop();
     target.run("topic delete __corelog_mirror");
     source.produce("orders", "last");
     target.until_copied(&source, "orders");
     target.until("mirror status", 0, "copying");
+
+    drop(copiers);
+    target.run("topic delete __corelog_mirror");
+    let _copier = target.mirror(&source, "");
+    target.until("mirror status", 0, "the copier's state was deleted");
 }
 
 #[test]

@@ -19,10 +19,10 @@ use super::arguments::{RunArguments, Security};
 use super::groups::GroupCopy;
 use super::problem::Problem;
 use super::settings::{TOPICS_PER_REQUEST, TopicSettings};
+use super::some_of;
 use super::source::fetch::{FetchPosition, FetchSession};
 use super::source::metadata::{SourceMetadata, SourceTopic};
 use super::source::{Source, SourceError};
-use super::{STATE_TOPIC, some_of};
 use crate::output::TextWriter;
 
 const REQUEST_LIMIT: &str = "socket.request.max.bytes";
@@ -58,10 +58,9 @@ impl Preflight {
         arguments: &RunArguments,
         metadata: &SourceMetadata,
     ) -> anyhow::Result<Self> {
-        let own_topics = admin.list_topics().await?;
         // Two clusters may have been given the same id, but their topics' ids differ.
         if admin.describe_cluster().await?.cluster_id == metadata.cluster_id
-            && let Some(own) = own_topics.first()
+            && let Some(own) = admin.list_topics().await?.first()
             && metadata.topics.iter().any(|it| it.id == Some(own.id))
         {
             bail!(
@@ -97,14 +96,6 @@ impl Preflight {
         if topics.is_empty() && promoted.is_empty() {
             let problem = "the source has no topic to copy; check --topic, and the rights of the source's user";
             check.result.problems.push(problem.to_owned());
-        }
-        if mirrors.iter().any(|it| it.promoted_epoch.is_none())
-            && own_topics.iter().all(|it| it.name != STATE_TOPIC)
-        {
-            check.result.problems.push(format!(
-                "{STATE_TOPIC} was deleted, so the copier cannot tell whether the source has lost \
-                 records that are copied already; if it may have, delete those mirrors"
-            ));
         }
         check.acls().await;
         if let Err(error) = check.topics(&topics).await {

@@ -68,6 +68,8 @@ pub(super) struct Report {
     pub(super) promoted_ends: Option<Vec<Offset>>,
     pub(super) stop: Option<Problem>,
     pub(super) failure: Option<Failure>,
+    /// Copying has continued although a lost tail of the source could not be detected.
+    pub(super) unverified: bool,
     pub(super) moved_groups: Vec<String>,
 }
 

@@ -24,6 +24,9 @@ use crate::table::Table;
 /// If a partition is offline, the copier's figure stands in after this time.
 const ENDS_TIMEOUT: Duration = Duration::from_secs(3);
 
+pub(super) const UNVERIFIED: &str = "the copier's state was deleted, so it cannot tell whether the \
+    source has lost records that were copied before; if the source may have, copy the topic anew";
+
 #[derive(Serialize)]
 pub(super) struct Status {
     pub(super) mirrors: Vec<Row>,
@@ -43,6 +46,7 @@ pub(super) struct Row {
     source_reached_ms_ago: Option<u64>,
     error: Option<String>,
     promoted_at_offsets: Option<Vec<Offset>>,
+    unverified: bool,
     skipped: Vec<SkippedRange>,
     moved_groups: Vec<String>,
 }
@@ -183,6 +187,7 @@ impl Row {
             source_reached_ms_ago: report.reached_at.map(ago),
             error: report.failure.map(|it| it.message),
             promoted_at_offsets: mirror.promoted_epoch.and(ends),
+            unverified: report.unverified,
             skipped: skipped.collect(),
             moved_groups: report.moved_groups,
         }
@@ -208,6 +213,9 @@ impl Row {
         let topic = &self.topic;
         if let ("retrying", Some(error)) = (self.state, &self.error) {
             writeln!(out, "{topic}: {error}")?;
+        }
+        if self.unverified {
+            writeln!(out, "{topic}: {UNVERIFIED}")?;
         }
         for it in &self.skipped {
             writeln!(

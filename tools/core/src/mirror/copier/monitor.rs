@@ -11,6 +11,7 @@ use super::progress::Progress;
 use super::{Copier, MetricsPage, metrics};
 use crate::args::Format;
 use crate::mirror::problem::Failure;
+use crate::mirror::status::UNVERIFIED;
 use crate::mirror::watch::left_behind;
 use crate::mirror::{Millis, now, some_of};
 use crate::output;
@@ -119,6 +120,7 @@ impl Monitor {
                 (Some(stop), ..) => format!("stopped: {stop}"),
                 (_, Some(failure), _) => format!("retrying: {}", failure.message),
                 (.., Some(lag @ 1..)) if topic.is_promoted() => left_behind(lag).to_string(),
+                _ if topic.is_unverified => UNVERIFIED.to_owned(),
                 _ => continue,
             };
             problems.entry(problem).or_default().push(name);

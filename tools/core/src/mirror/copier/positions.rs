@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use corelog_client::{ErrorCode, MirrorAppend, MirrorAppended, TopicPartition};
+use corelog_client::{ErrorCode, MirrorAppend, MirrorAppended, Offset, TopicPartition};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep};
@@ -127,6 +127,10 @@ impl SourceLogs {
             .into_iter()
             .flatten()
             .fold(partition.caught_up_at, Ord::max);
+        let has_common_batch = partition.overlaps_source() && !partition.is_empty();
+        // Another copier may have pruned the epoch of this end, but only after storing a later one.
+        topic.is_unverified |=
+            has_common_batch && state.epoch_below(id, name.partition, Offset::MAX).is_none();
         Ok(())
     }
 }

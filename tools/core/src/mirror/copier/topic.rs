@@ -32,6 +32,8 @@ pub(super) struct Topic {
     pub(super) absence: Option<Problem>,
     /// A fault in the records, and whether it outlasts this process.
     pub(super) stop: Option<(Problem, bool)>,
+    /// A partition has resumed without the source's epoch of its last batch.
+    pub(super) is_unverified: bool,
     pub(super) promoted_ends: Option<Vec<Offset>>,
     pub(super) moved_groups: Vec<String>,
     pub(super) progress: Progress,
@@ -184,6 +186,7 @@ impl Topic {
                 .min_by_key(|it| it.since)
                 .filter(|_| self.problem().is_none())
                 .cloned(),
+            unverified: self.is_unverified || stored.is_some_and(|it| it.unverified),
             moved_groups: self.moved_groups.clone(),
         }
     }
