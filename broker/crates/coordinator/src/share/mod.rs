@@ -14,10 +14,12 @@
 //! | `acknowledge` | the validation and effect of acknowledgements |
 //! | `runs` | the states of consecutive offsets |
 //! | `stored` | their encoding |
+//! | `epochs` | which log a stored state refers to |
 
 mod acknowledge;
 mod acquire;
 pub mod canary;
+mod epochs;
 mod limits;
 mod partition;
 mod runs;
@@ -27,6 +29,8 @@ mod tests;
 
 pub use acknowledge::{AcknowledgeError, Acknowledgement};
 pub use acquire::{AcquireMode, Acquired, AcquiredRange, LogRead};
+pub(crate) use epochs::EPOCHS_BYTES_MAX;
+pub use epochs::EpochHistory;
 pub use limits::DeliveryLimits;
 pub use partition::{DeadLetters, SharePartition};
 pub use runs::{DeadLetterCause, Holder, Revision};

@@ -65,6 +65,11 @@ impl SharePartition {
         Offset::new(self.runs.start())
     }
 
+    /// The offset after the last that has a state.
+    pub fn end_offset(&self) -> Offset {
+        Offset::new(self.runs.end())
+    }
+
     /// The number of offsets below `log_end_offset` that are not done (KIP-1226).
     pub fn lag(&self, log_end_offset: Offset) -> i64 {
         (log_end_offset.get() - self.runs.start() - self.runs.done()).max(0)

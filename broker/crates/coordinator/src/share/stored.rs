@@ -9,8 +9,8 @@ use super::canary::{Canary, is_planted};
 use super::limits::DELIVERY_COUNT_MAX;
 use super::runs::{DeadLetterCause, Run, Runs, State};
 
-/// An offset's metadata has at most 32,767 bytes, of which the coordinator needs some.
-pub(crate) const RUNS_BYTES_MAX: usize = 32_700;
+/// An offset's metadata has at most 32,767 bytes, of which the other fields need some.
+pub(crate) const RUNS_BYTES_MAX: usize = 32_500;
 /// The most that one run can take: a letter, and the digits of `i64::MAX`.
 pub(super) const RUN_BYTES_MAX: i64 = 20;
 const DONE: u8 = b'.';

@@ -43,6 +43,7 @@ pub(super) struct AcquireRequest {
 pub(super) struct AskedPartition {
     pub(super) id: TopicPartition,
     pub(super) is_new: bool,
+    pub(super) may_be_reset: bool,
     pub(super) min_bytes: usize,
 }
 
@@ -116,6 +117,9 @@ impl AcquireRequest {
         asked: &AskedPartition,
     ) -> Result<AcquireResult, ApiError> {
         let leader = SharePartitionLeader::find_or_start(router, &self.session.group, asked.id)?;
+        if asked.may_be_reset {
+            leader.writes.request();
+        }
         let result = match leader.attach(&self.session, asked.is_new)? {
             true => self.acquire(&leader, asked.min_bytes).await,
             false => Ok(AcquireResult::of(Ok(Status::Joining))),

@@ -271,9 +271,9 @@ mod tests {
             json!({"coordinator_log": partition, "group": "a", "load": load}),
         );
         assert_kept::<<LoadShareState as Call>::Answer>(
-            json!({"Ok": {"state": state, "written_in": 5}}),
+            json!({"Ok": {"state": state, "written_in": 5, "epochs": "5:0"}}),
         );
-        let write = json!({"partition": partition, "token": 6, "sequence": 7, "state": state});
+        let write = json!({"partition": partition, "token": 6, "sequence": 7, "state": state, "epochs": ""});
         assert_kept::<WriteShareStates>(
             json!({"coordinator_log": partition, "writes": [["a", write]]}),
         );

@@ -193,6 +193,7 @@ impl<'a> Fetch<'a> {
             AskedPartition {
                 id,
                 is_new: entry.is_new,
+                may_be_reset: entry.may_be_reset,
                 min_bytes: if entry.is_overdue { 0 } else { min_bytes },
             }
         };
@@ -221,7 +222,7 @@ impl<'a> Fetch<'a> {
             }
         };
         let entry = self.entry(id);
-        (entry.is_ready, entry.is_overdue) = (false, false);
+        (entry.is_ready, entry.is_overdue, entry.may_be_reset) = (false, false, false);
         let was_new = std::mem::take(&mut entry.is_new);
         match status {
             Status::HasMore => self.session.mark_ready(id),

@@ -44,8 +44,11 @@ pub struct ShareSession {
 pub(super) struct Entry {
     /// It is in [`ShareSession::ready`], or will be when the current fetch ends.
     pub(super) is_ready: bool,
-    /// Its leader has yet to check that the group was not reset.
+    /// It gets no records until its leader has checked that the group was not reset.
     pub(super) is_new: bool,
+    /// Its leader should check that too, but delivers meanwhile. A slow member would otherwise get
+    /// only the records of the partition whose check ends first.
+    pub(super) may_be_reset: bool,
     /// Its records have waited for `min_bytes` during a whole fetch.
     pub(super) is_overdue: bool,
 }
@@ -106,7 +109,7 @@ impl Router {
             let mut left = session.take_forgotten(&acknowledgements);
             if fetch.is_some() {
                 session.deny(check_read, &mut left, &mut outcomes);
-                session.rejoin_if_silent(self, received_at);
+                session.suspect_reset_if_silent(self, received_at);
             }
             let requests = session.split(self.shards(), acknowledgements, is_renew, left);
             self.acknowledge_on_shards(requests, &mut outcomes).await;
@@ -202,6 +205,7 @@ impl ShareSession {
         let entry = Entry {
             is_ready: true,
             is_new: true,
+            may_be_reset: false,
             is_overdue: false,
         };
         self.entries.insert(id, entry);
@@ -324,11 +328,11 @@ impl ShareSession {
     }
 
     /// A silent member may have been removed from its group, which could then be reset.
-    fn rejoin_if_silent(&mut self, router: &Router, time: Instant) {
+    fn suspect_reset_if_silent(&mut self, router: &Router, time: Instant) {
         if time.duration_since(self.last_fetch_end) > self.config(router).session_timeout / 2 {
             for (id, entry) in &mut self.entries {
                 self.ready.extend((!entry.is_ready).then_some(*id));
-                (entry.is_ready, entry.is_new) = (true, true);
+                (entry.is_ready, entry.may_be_reset) = (true, true);
             }
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use corelog_config::ShareOffsetReset;
 use corelog_coordinator::group::share::{LoadState, WriteState};
-use corelog_coordinator::share::{Revision, SharePartition};
+use corelog_coordinator::share::{EpochHistory, Revision, SharePartition, UnreadableState};
 use corelog_protocol::{ErrorCode, IsolationLevel, Offset, OffsetQuery, Timestamp};
 use corelog_replica::partition::{ListOffsetsCommand, OffsetSpec};
 use corelog_runtime::{Instant, Notify, now, random_u64, sleep, unix_millis};
@@ -143,12 +143,27 @@ impl SharePartitionLeader {
             Some(epoch) => self.look_up(OffsetSpec::EpochEnd(epoch)).await?,
             None => None,
         };
+        let unreadable = |error: UnreadableState| {
+            ApiError::new(ErrorCode::UnknownServerError, error.to_string())
+        };
         let mut state = SharePartition::load(&loaded.state, (&*self.config.borrow()).into())
-            .map_err(|error| ApiError::new(ErrorCode::UnknownServerError, error.to_string()))?;
-        let (end, revision) = (
-            epoch_end.unwrap_or(self.partition.log_end_offset()),
-            state.revision(),
+            .map_err(unreadable)?;
+        let (log, offsets) = self
+            .partition
+            .led_log(self.epoch)
+            .ok_or_else(leader_changed)?;
+        let end = epoch_end.unwrap_or(log.log_end_offset());
+        let common_end = log.with_epochs(|own| loaded.epochs.common_end(own, end));
+        let end = end.min(
+            common_end
+                .map_err(unreadable)?
+                .max(offsets.log_start_offset),
         );
+        if loaded.epochs.is_empty() && state.end_offset() > offsets.log_start_offset {
+            // An initial or reset start offset gets its epochs with the first write.
+            self.writes.request();
+        }
+        let revision = state.revision();
         state.truncate(end);
         if state.revision() > revision {
             self.log_warning(&format!(
@@ -191,6 +206,12 @@ impl SharePartitionLeader {
     async fn write_changes(self: &Rc<Self>, token: u64) -> Result<(), ApiError> {
         let (writes, metrics) = (&self.writes, &self.groups().metrics);
         let state = self.state.get().expect("it is loaded");
+        // A copy, because the last write may follow the leadership, and a truncation of the log.
+        let (log, _) = self
+            .partition
+            .led_log(self.epoch)
+            .ok_or_else(leader_changed)?;
+        let epochs = log.with_epochs(<[_]>::to_vec);
         loop {
             while !writes.is_requested.get() {
                 let is_used =
@@ -206,6 +227,7 @@ impl SharePartitionLeader {
                 token,
                 sequence: writes.start(),
                 state: state.borrow().stored(),
+                epochs: EpochHistory::below(&epochs, state.borrow().end_offset()),
             };
             metrics.writes.increment();
             while let Err(error) = self

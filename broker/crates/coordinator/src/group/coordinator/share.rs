@@ -13,7 +13,7 @@ use crate::group::share::{
     AllShareOffsets, LoadState, LoadedState, MemberLimits, ShareCommand, ShareError, ShareGroup,
     ShareGroupRecord, ShareOffset, ShareResponse, StateMetadata, WriteState,
 };
-use crate::share::{StoredState, UnreadableState};
+use crate::share::{EpochHistory, StoredState, UnreadableState};
 
 impl Coordinator {
     /// Like [`Coordinator::apply`], for the record that marks a share group.
@@ -205,11 +205,16 @@ fn load(
     let metadata = StateMetadata::after_load(stored, request)?;
     let text = StateMetadata::encode(Some(metadata), count);
     let runs = metadata.runs.to_owned();
+    let epochs = EpochHistory(metadata.epochs.to_owned());
     let state = StoredState { start_offset, runs };
     // Otherwise every attempt to load unreadable runs would append a record.
     state.done()?;
     store(offsets, partition, start_offset, written_in, text, scope)?;
-    Ok(ShareResponse::Loaded(LoadedState { state, written_in }))
+    Ok(ShareResponse::Loaded(LoadedState {
+        state,
+        written_in,
+        epochs,
+    }))
 }
 
 fn write(

@@ -8,7 +8,7 @@ use corelog_types::{GroupId, MemberId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use crate::group::consumer::Partitions;
-use crate::share::StoredState;
+use crate::share::{EpochHistory, StoredState};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum ShareCommand {
@@ -122,6 +122,7 @@ pub struct LoadedState {
     pub state: StoredState,
     /// The epoch of the leader whose log the state refers to; `None` after a reset.
     pub written_in: Option<LeaderEpoch>,
+    pub epochs: EpochHistory,
 }
 
 /// Replaces a share-partition's state. The last write may be repeated unchanged.
@@ -132,6 +133,7 @@ pub struct WriteState {
     /// Above 0, and above that of every earlier write with this token.
     pub sequence: u64,
     pub state: StoredState,
+    pub epochs: EpochHistory,
 }
 
 /// A share-partition, as of its last write.

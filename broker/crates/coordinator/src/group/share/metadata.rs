@@ -5,7 +5,7 @@ use corelog_protocol::LeaderEpoch;
 
 use super::{LoadState, ShareError, WriteState};
 use crate::share::canary::{Canary, is_planted};
-use crate::share::{RUNS_BYTES_MAX, UnreadableState};
+use crate::share::{EPOCHS_BYTES_MAX, RUNS_BYTES_MAX, UnreadableState};
 
 const VERSION: &str = "1";
 
@@ -17,6 +17,7 @@ pub(crate) struct StateMetadata<'a> {
     /// That of the last write with this token, or 0.
     sequence: u64,
     pub(crate) runs: &'a str,
+    pub(crate) epochs: &'a str,
 }
 
 impl<'a> StateMetadata<'a> {
@@ -33,20 +34,26 @@ impl<'a> StateMetadata<'a> {
     }
 
     fn parse_fields(text: &'a str) -> Option<Self> {
-        let mut fields = text.splitn(4, ',');
+        let mut fields = text.splitn(5, ',');
         Some(Self {
             loaded_in: LeaderEpoch::from_sentinel(fields.next()?.parse().ok()?)?,
             token: u64::from_str_radix(fields.next()?, 16).ok()?,
             sequence: fields.next()?.parse().ok()?,
             runs: fields.next().filter(|runs| runs.len() <= RUNS_BYTES_MAX)?,
+            epochs: Some(fields.next().unwrap_or("")).filter(|it| it.len() <= EPOCHS_BYTES_MAX)?,
         })
     }
 
     pub(crate) fn encode(metadata: Option<Self>, initial_partitions: i32) -> String {
         match metadata {
             Some(it) => format!(
-                "{VERSION},{initial_partitions},{},{:016x},{},{}",
-                it.loaded_in, it.token, it.sequence, it.runs
+                "{VERSION},{initial_partitions},{},{:016x},{},{}{}{}",
+                it.loaded_in,
+                it.token,
+                it.sequence,
+                it.runs,
+                if it.epochs.is_empty() { "" } else { "," },
+                it.epochs
             ),
             None => format!("{VERSION},{initial_partitions}"),
         }
@@ -67,6 +74,7 @@ impl<'a> StateMetadata<'a> {
                 token: load.token,
                 sequence: 0,
                 runs: stored.map_or("", |stored| stored.runs),
+                epochs: stored.map_or("", |stored| stored.epochs),
             }),
         }
     }
@@ -77,12 +85,13 @@ impl<'a> StateMetadata<'a> {
         write: &'a WriteState,
         is_same_start: bool,
     ) -> Result<Self, ShareError> {
-        if write.state.runs.len() > RUNS_BYTES_MAX {
+        if write.state.runs.len() > RUNS_BYTES_MAX || write.epochs.0.len() > EPOCHS_BYTES_MAX {
             return Err(ShareError::InvalidRequest("the state is too long"));
         }
         let next = Self {
             sequence: write.sequence,
             runs: &write.state.runs,
+            epochs: &write.epochs.0,
             ..self
         };
         let has_token = write.token == self.token || is_planted(Canary::TokenNotChecked);

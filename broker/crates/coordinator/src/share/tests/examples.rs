@@ -167,7 +167,7 @@ fn acquiring_stops_where_long_gaps_fill_the_text() {
 #[test]
 fn malformed_runs_are_not_loaded() {
     assert_eq!(stored(1200, "b3.120a").done(), Ok(120));
-    let too_long = ["a32701", "a.9223372036854775807", "a99999999999999999999"];
+    let too_long = ["a32501", "a.9223372036854775807", "a99999999999999999999"];
     for runs in ["3", "a0", "a1", "a-2", "a,", "aé", " "]
         .into_iter()
         .chain(too_long)

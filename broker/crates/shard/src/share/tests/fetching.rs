@@ -52,6 +52,22 @@ fn partitions_take_turns_and_share_the_limit_of_records() {
 }
 
 #[test]
+fn partitions_take_turns_for_a_member_whose_jobs_take_minutes() {
+    simulate(async |broker| {
+        let mut member = broker.member(&all_jobs());
+        member.fetch(1, SECOND).await;
+        join_all(all_jobs().map(|id| broker.produce(id, 10))).await;
+        let mut served = Vec::new();
+        for _ in 0..4 {
+            sleep(MINUTE).await;
+            served.push(member.fetch_with(up_to(1, SECOND)).await[0].id);
+        }
+        served.sort();
+        assert_eq!(served, all_jobs());
+    });
+}
+
+#[test]
 fn records_pass_busy_members_and_reach_all_who_wait() {
     simulate(async |broker| {
         let mut members = Vec::from_iter((0..6).map(|_| broker.member(&[FIRST])));

@@ -16,7 +16,7 @@ use super::fixture::{Fixture, SESSION, commit, join, partition};
 use crate::group::consumer::{Topic, Topics};
 use crate::group::coordinator::*;
 use crate::group::share::*;
-use crate::share::StoredState;
+use crate::share::{EpochHistory, StoredState};
 
 const GROUP: &str = "g";
 
@@ -105,6 +105,7 @@ impl Fixture {
             token,
             sequence,
             state,
+            epochs: EpochHistory::default(),
         };
         self.share(ShareCommand::Write(write)).map(drop)
     }
@@ -284,6 +285,34 @@ fn neither_a_former_leader_nor_a_late_write_overwrites_state() {
 }
 
 #[test]
+fn the_epochs_of_the_last_write_outlive_later_loads() {
+    let mut fixture = Fixture::with_share_group();
+    let (partition, epochs) = (
+        fixture.share_partition(),
+        EpochHistory("7:60;5:0".to_owned()),
+    );
+    fixture.load_state(7, 1).unwrap();
+    let write = WriteState {
+        partition,
+        token: 1,
+        sequence: 1,
+        state: state(110, ""),
+        epochs: epochs.clone(),
+    };
+    fixture.share(ShareCommand::Write(write)).unwrap();
+    fixture.load_state(8, 2).unwrap();
+    fixture.move_coordinator();
+    let load = LoadState {
+        partition,
+        leader_epoch: LeaderEpoch::new(9),
+        token: 3,
+        initial_offset: None,
+    };
+    let response = fixture.share(ShareCommand::Load(load));
+    assert!(matches!(response, Ok(ShareResponse::Loaded(it)) if it.epochs == epochs));
+}
+
+#[test]
 fn a_load_without_an_initial_offset_creates_no_state() {
     let mut fixture = Fixture::with_share_group();
     let load = ShareCommand::Load(LoadState {
@@ -328,6 +357,7 @@ fn only_a_partition_that_was_added_to_a_known_topic_starts_at_its_first_record()
         let expected = LoadedState {
             state: state(start_offset, ""),
             written_in: Some(leader_epoch),
+            epochs: EpochHistory::default(),
         };
         assert_eq!(response, Ok(ShareResponse::Loaded(expected)));
     }
