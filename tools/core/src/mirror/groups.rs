@@ -13,6 +13,7 @@ use corelog_collections::InsertAll;
 use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, stream};
 use regex::Regex;
+use tokio::sync::Semaphore;
 
 use super::source::Source;
 use super::source::groups::SourceGroup;
@@ -20,6 +21,8 @@ use crate::output;
 
 /// Each takes a connection to the source.
 const CONCURRENT_GROUPS: usize = 8;
+/// The offsets that are compared at once. A larger group is compared alone.
+const CONCURRENT_OFFSETS: usize = 4000;
 
 type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
 pub(super) type GroupsByTopic = HashMap<Arc<str>, Vec<String>>;
@@ -54,9 +57,13 @@ impl GroupCopy<'_> {
     pub(super) fn run(&self, mut groups: Vec<SourceGroup>) -> LocalBoxFuture<'_, CopiedGroups> {
         groups.retain(|it| self.includes(&it.id));
         Box::pin(async move {
+            let budget = &Semaphore::new(CONCURRENT_OFFSETS);
             let copying = stream::iter(groups).map(|group| async move {
                 let copying = async {
                     let offsets = self.read_source(&group).await?;
+                    let _permit = budget
+                        .acquire_many(offsets.len().min(CONCURRENT_OFFSETS) as u32)
+                        .await?;
                     anyhow::Ok((self.copy(&group, &offsets).await?, offsets))
                 };
                 (copying.await, group)
@@ -203,8 +210,12 @@ impl GroupCopy<'_> {
             .group_offsets(group, self.require_stable)
             .await?
         {
-            if self.mirrors.contains_key(&partition.topic) {
-                offsets.insert(partition, offset?);
+            // All groups share one copy of the name.
+            if let Some((name, _)) = self.mirrors.get_key_value(&partition.topic) {
+                offsets.insert(
+                    TopicPartition::new(Arc::clone(name), partition.partition),
+                    offset?,
+                );
             }
         }
         Ok(offsets)

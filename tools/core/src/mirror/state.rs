@@ -20,7 +20,7 @@ pub(super) const SILENCE_MS: Millis = 60_000;
 pub(super) struct State {
     /// The state topic's id, and the offset up to which it was read.
     pub(super) position: (TopicId, Offset),
-    pub(super) mirrors: HashMap<TopicId, MirrorState>,
+    pub(super) mirrors: HashMap<TopicId, Box<MirrorState>>,
     /// By the source's cluster id and the topic's name.
     pub(super) refusals: BTreeMap<(String, String), Refusal>,
     /// The source's id of each topic that was promoted, likewise. It outlasts the mirror.
@@ -108,20 +108,24 @@ pub(super) enum AclOrigin {
 
 /// A record of the state topic.
 pub(super) struct Change {
-    pub(super) key: Vec<u8>,
-    pub(super) value: Option<Vec<u8>>,
+    pub(super) key: Box<[u8]>,
+    pub(super) value: Option<Box<[u8]>>,
 }
 
 impl Key {
     pub(super) fn set(&self, value: &impl Serialize) -> Change {
         Change {
-            value: Some(serde_json::to_vec(value).expect("a value has no map")),
+            value: Some(
+                serde_json::to_vec(value)
+                    .expect("a value has no map")
+                    .into(),
+            ),
             ..self.delete()
         }
     }
 
     pub(super) fn delete(&self) -> Change {
-        let key = serde_json::to_vec(self).expect("a key has no map");
+        let key = serde_json::to_vec(self).expect("a key has no map").into();
         Change { key, value: None }
     }
 }

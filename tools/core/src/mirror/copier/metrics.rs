@@ -1,6 +1,6 @@
 //! The copier's metrics, in Prometheus's text format.
 
-use std::fmt::Write;
+use std::io::Write;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
@@ -20,8 +20,12 @@ impl MetricsPage {
             .clone()
     }
 
-    pub(super) fn set(&self, text: String) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = text.into();
+    /// Reuses the page's memory, which is megabytes with thousands of topics.
+    pub(super) fn update(&self, copier: &Copier<'_>) {
+        let mut page = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut text = Vec::from(std::mem::take(&mut *page));
+        text.clear();
+        *page = render(copier, text).into();
     }
 }
 
@@ -78,8 +82,7 @@ const OF_TOPICS: [TopicMetric; 8] = [
     ),
 ];
 
-pub(super) fn render(copier: &Copier<'_>) -> String {
-    let mut text = String::new();
+fn render(copier: &Copier<'_>, mut text: Vec<u8>) -> Vec<u8> {
     for (name, help, value) in [
         (
             "refused_topics",
@@ -112,7 +115,7 @@ pub(super) fn render(copier: &Copier<'_>) -> String {
     text
 }
 
-fn declare(text: &mut String, name: &str, help: &str) {
+fn declare(text: &mut Vec<u8>, name: &str, help: &str) {
     let kind = if name.ends_with("_total") {
         "counter"
     } else {

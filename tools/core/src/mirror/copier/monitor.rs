@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::progress::Progress;
-use super::{Copier, MetricsPage, metrics};
+use super::{Copier, MetricsPage};
 use crate::args::Format;
 use crate::mirror::problem::Failure;
 use crate::mirror::status::UNVERIFIED;
@@ -54,7 +54,7 @@ pub(super) async fn run(copier: &Copier<'_>, page: &MetricsPage) {
     let (mut monitor, mut sampled_at) = (Monitor::default(), Instant::now());
     loop {
         if copier.arguments.http_listen.is_some() {
-            page.set(metrics::render(copier));
+            page.update(copier);
         }
         sleep(copier.arguments.interval).await;
         let elapsed = std::mem::replace(&mut sampled_at, Instant::now()).elapsed();
