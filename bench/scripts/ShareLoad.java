@@ -10,6 +10,7 @@ import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.consumer.ConsumerConfig;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
@@ -20,8 +21,8 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
- * The loads of share_groups.py. Takes the broker's address and process id, the seconds of a load and the number of rounds.
- * Prints a line for each figure of each round: its name, a tab and its value.
+ * The loads of share_groups.py. Takes the broker's address and process id, the seconds of a load, the number of rounds,
+ * and whether fetches are small. Prints a line for each figure of each round: its name, a tab and its value.
  */
 final class ShareLoad {
     private static final int RECORD_BYTES = 100;
@@ -51,10 +52,13 @@ final class ShareLoad {
         });
         double seconds = Double.parseDouble(arguments[2]);
         var load = new ShareLoad(arguments[0], Long.parseLong(arguments[1]), seconds);
+        boolean smallFetches = Boolean.parseBoolean(arguments[4]);
         var singles = new Backlog("singles", (int) (10_000 * seconds),
                 Map.of("batch.size", 0, "enable.idempotence", false, "max.in.flight.requests.per.connection", 100),
-                Map.of("max.poll.records", 1, "share.acquire.mode", "record_limit"));
-        var batches = new Backlog("batches", (int) (500_000 * seconds), Map.of(), Map.of());
+                Map.of("max.poll.records", 1, "share.acquire.mode", "record_limit",
+                        "fetch.max.bytes", smallFetches ? 1024 : ConsumerConfig.DEFAULT_FETCH_MAX_BYTES));
+        var batches = new Backlog("batches", (int) (500_000 * seconds), Map.of(),
+                Map.of("fetch.max.bytes", smallFetches ? 128 * 1024 : ConsumerConfig.DEFAULT_FETCH_MAX_BYTES));
         load.produce(singles);
         load.produce(batches);
         for (int round = 0; round < Integer.parseInt(arguments[3]); round++) {

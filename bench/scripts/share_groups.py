@@ -19,12 +19,12 @@ SETTINGS = "group.share.heartbeat.interval.ms=500", "group.share.min.heartbeat.i
 KAFKA_SETTINGS = [f"share.coordinator.state.topic.{it}=1" for it in ("replication.factor", "min.isr", "num.partitions")]
 
 
-def measure(broker: Broker, jars: Path, seconds: float, rounds: int) -> dict[str, list[float]]:
+def measure(broker: Broker, jars: Path, seconds: float, rounds: int, small_fetches: bool) -> dict[str, list[float]]:
     # The previous broker's dirty pages must not slow this one.
     os.sync()
     # On one core, the optimising compiler would take the client's time for minutes.
     java = "java", "-Xmx1G", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=off", "-cp", f"{jars}/*"
-    arguments = broker.address.removeprefix("kafka://"), broker.process.pid, seconds, 1 + rounds
+    arguments = broker.address.removeprefix("kafka://"), broker.process.pid, seconds, 1 + rounds, small_fetches
     command: Command = ["taskset", "-c", CLIENT_CORE, *java, Path(__file__).with_name("ShareLoad.java"), *map(str, arguments)]
     figures: dict[str, list[float]] = {}
     for line in run(command, (1 + rounds) * (START + 10 * seconds)).splitlines():
@@ -40,6 +40,7 @@ def main() -> None:
     parser.add_argument("--folder", type=Path, default=Path(tempfile.gettempdir()), help="on the disk to be measured")
     parser.add_argument("--seconds", type=float, default=10, help="of each load")
     parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--small-fetches", action="store_true", help="lower fetch.max.bytes to about the size of a poll")
     options = parser.parse_args()
     program = [options.binaries / "corelog-broker", *(f"--set={it}" for it in SETTINGS)]
     columns = {}
@@ -48,7 +49,7 @@ def main() -> None:
         (PEERS["kafka"], options.jars, "\n".join([*SETTINGS, *KAFKA_SETTINGS])),
     ):
         with serving(peer, installed, value, options.folder) as broker:
-            columns[peer.name] = measure(broker, options.jars, options.seconds, options.rounds)
+            columns[peer.name] = measure(broker, options.jars, options.seconds, options.rounds, options.small_fetches)
     rows = [
         [name, *(spread(it[name], "{:,.0f}" if min(values) >= 10 else "{:.2f}") for it in columns.values())]
         for name, values in columns["Corelog"].items()
