@@ -40,8 +40,13 @@ impl Router {
                 None => self.abort_hanging(partition, producer, since).await,
                 Some(owner) if owner.state == TransactionState::Ongoing => {
                     let id = owner.transactional_id.clone();
-                    self.call_coordinator(id, producer, CoordinatorOperation::Abort)
-                        .await
+                    let abort = self.call_coordinator(id, producer, CoordinatorOperation::Abort);
+                    match abort.await {
+                        // The abort is decided, but its markers are slow. A retry would fail,
+                        // because it would find no open transaction.
+                        Err(error) if error.code == ErrorCode::ConcurrentTransactions => Ok(()),
+                        done => done,
+                    }
                 }
                 Some(owner) => Err(ApiError::new(
                     ErrorCode::ConcurrentTransactions,

@@ -329,3 +329,19 @@ fn a_broker_confirms_no_marker_for_a_replicated_partition_that_it_does_not_know(
         assert_eq!(rejection.code, ErrorCode::NotLeaderOrFollower);
     });
 }
+
+#[test]
+fn an_operators_abort_succeeds_although_a_marker_is_slow() {
+    with_two_brokers(1, async |world, near, far| {
+        let by = (near.init().await, TransactionVersion::V2);
+        near.write(NEAR, by, 0).await.unwrap();
+        far.write(FAR, by, 0).await.unwrap();
+        world.cut(&near.machine, &far.machine);
+        let abort = async move |it: &Broker| it.router.abort_transaction(NEAR, by.0).await;
+        near.run(abort).await.unwrap();
+        near.reaches(TransactionState::PrepareAbort).await;
+        world.heal_all();
+        near.reaches(TransactionState::CompleteAbort).await;
+        assert!(far.committed(FAR).await.is_empty());
+    });
+}
