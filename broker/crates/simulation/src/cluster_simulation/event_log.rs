@@ -55,6 +55,14 @@ impl EventLog {
         lines.find(|it| it.2.contains(words)).map(|it| it.2.clone())
     }
 
+    /// How many warnings and errors from `machine` have contained `words`.
+    pub(super) fn count(&self, machine: IpAddr, words: &str) -> u32 {
+        let entries = self.0.lock().unwrap();
+        let lines = entries.logged.iter().filter(|(it, _)| it.0 == machine);
+        let matching = lines.filter(|(it, _)| it.2.contains(words));
+        matching.map(|(_, repeats)| repeats).sum()
+    }
+
     /// Captures this thread's warnings and errors until the guard is dropped. Lines enabled by
     /// `RUST_LOG` go to the test's output, prefixed with the global time and the machine.
     pub(super) fn listen(&self) -> DefaultGuard {

@@ -37,8 +37,6 @@ pub(super) struct Leadership {
 pub(super) struct LossPoint {
     pub(super) epoch: LeaderEpoch,
     pub(super) kept: Offset,
-    /// From `kept` to here, the new leader already had other records than the committed ones.
-    pub(super) diverged_end: Offset,
     pub(super) cause: Cause,
 }
 
@@ -120,12 +118,7 @@ impl History {
     /// Truncates the committed history to its common prefix with `log`.
     pub(super) fn record_loss_point(&mut self, epoch: LeaderEpoch, log: LogRange, cause: Cause) {
         let kept = self.committed.agrees_until(&log);
-        self.breaks.push(LossPoint {
-            epoch,
-            kept,
-            diverged_end: log.end.min(self.committed.end),
-            cause,
-        });
+        self.breaks.push(LossPoint { epoch, kept, cause });
         self.committed = log.until(kept);
         self.leaderships.clear();
     }

@@ -252,16 +252,11 @@ impl Model {
             || (has_lost_a_disk || partition.may_be_unclean) && !partition.is_lossless()
     }
 
-    /// The lowest offset from which a permitted loss may have replaced records.
-    pub(crate) fn first_lost_offset(&self, partition_id: PartitionId) -> Option<Offset> {
-        let breaks = &self.partitions.0[&partition_id].history.breaks;
+    /// The lowest offset from which a permitted loss, after the first `known` ones, may have
+    /// replaced records.
+    pub(crate) fn first_lost_offset(&self, id: PartitionId, known: usize) -> Option<Offset> {
+        let breaks = &self.partitions.0[&id].history.breaks[known..];
         breaks.iter().map(|it| it.kept).min()
-    }
-
-    /// Whether a replica became leader that already had another record at this committed offset.
-    pub(crate) fn had_diverged_at(&self, partition_id: PartitionId, offset: Offset) -> bool {
-        let mut breaks = self.partitions.0[&partition_id].history.breaks.iter();
-        breaks.any(|it| (it.kept..it.diverged_end).contains(&offset))
     }
 
     pub(crate) fn has_lost_some_of(&self, topic: &str) -> bool {

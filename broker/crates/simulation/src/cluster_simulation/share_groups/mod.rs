@@ -8,8 +8,7 @@
 //! - delivery counts survive failovers, and only a record that has failed becomes a dead letter.
 //!
 //! A record may return after a reset, or after a permitted loss of its offset or of the group's
-//! state. A leader may drop its locks after it has warned of a failed write. After an unclean
-//! election, the group may skip records with which the new leader had diverged before it.
+//! state. A leader may drop its locks when it warns of a failed write.
 //!
 //! [`scripted`] drives single sessions through rare races, and plants the canaries. In
 //! [`operations`] members work while disks fill up, replicas move and the cluster is upgraded.

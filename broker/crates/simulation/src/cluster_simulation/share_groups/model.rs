@@ -20,10 +20,15 @@ use super::settings::{DEAD_LETTERS, ShareSettings};
 /// The errors after which an acknowledgement has certainly had no effect.
 pub(super) const NOT_HELD: [ErrorCode; 2] =
     [ErrorCode::InvalidRecordState, ErrorCode::InvalidRequest];
-/// A leader warns of this when it drops a share-partition with all its locks.
-const FAILED_WRITE: &str = "a share group cannot use a partition";
 
-pub(super) type Leadership = (Node, LeaderEpoch);
+/// Locks last only while this stays the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Leadership {
+    pub(super) node: Node,
+    pub(super) epoch: LeaderEpoch,
+    /// How often the node has warned that it unloads a share-partition.
+    pub(super) failures: u32,
+}
 
 pub(super) struct ShareModel {
     cluster: Rc<Cluster>,
@@ -54,6 +59,8 @@ struct Delivery {
     count: i16,
     /// `None` if it changed during the fetch.
     leadership: Option<Leadership>,
+    /// The number of the partition's permitted losses until then.
+    losses: usize,
     received_at: Duration,
     /// The lock does not expire before this time.
     expires_at: Duration,
@@ -99,6 +106,7 @@ impl ShareModel {
         let delivery = Delivery {
             count,
             leadership,
+            losses: self.cluster.model().breaks(record.partition_id),
             received_at: self.cluster.world.age(),
             expires_at: self.earliest_expiry(sent_at),
             held_until: Duration::ZERO,
@@ -125,15 +133,17 @@ impl ShareModel {
         if self.may_be_forgotten(record) {
             return Ok(());
         }
-        let model = self.cluster.model();
-        ensure!(
-            record.offset < model.partitions.committed_end(id) || model.was_recovering(id),
-            "is delivered before its commit"
-        );
-        ensure!(
-            (self.resets.get(&id)).is_none_or(|it| it.offset <= record.offset),
-            "is delivered although a reset has passed it"
-        );
+        if !self.may_be_forgotten_since(record, 0) {
+            let model = self.cluster.model();
+            ensure!(
+                record.offset < model.partitions.committed_end(id) || model.was_recovering(id),
+                "is delivered before its commit"
+            );
+            ensure!(
+                (self.resets.get(&id)).is_none_or(|it| it.offset <= record.offset),
+                "is delivered although a reset has passed it"
+            );
+        }
         for earlier in self.history(record) {
             if earlier.answered_at.is_some_and(|it| it <= sent_at) {
                 ensure!(!earlier.is_final(), "returns after its acknowledgement");
@@ -253,12 +263,6 @@ impl ShareModel {
         if (self.resets.get(&record.partition_id)).is_some_and(|it| record.offset < it.offset) {
             return Ok(());
         }
-        if self.all_of(record).is_empty()
-            && model.had_diverged_at(record.partition_id, record.offset)
-        {
-            model.count("records of a diverged leader skipped");
-            return Ok(());
-        }
         let is_accepted = |it: &Delivery| it.decision == Some(AcknowledgeType::Accept);
         let is_accepted = match may_be_forgotten {
             true => self.all_of(record).iter().any(is_accepted),
@@ -273,7 +277,8 @@ impl ShareModel {
     }
 
     fn check_dead_letter(&self, record: RecordId, letter: &DeadLetter) -> Result<(), String> {
-        if self.may_be_forgotten(record) {
+        // The letter may be that of a lost record at the same offset.
+        if self.may_be_forgotten_since(record, 0) {
             return Ok(());
         }
         ensure!(
@@ -308,18 +313,20 @@ impl ShareModel {
 
     /// Whether a permitted loss, or a reset in doubt, may have undone the record's state.
     fn may_be_forgotten(&self, record: RecordId) -> bool {
+        let first = self.all_of(record).first();
+        self.may_be_forgotten_since(record, first.map_or(0, |it| it.losses))
+    }
+
+    fn may_be_forgotten_since(&self, record: RecordId, losses: usize) -> bool {
         let model = self.cluster.model();
         model.has_lost_some_of(OFFSETS_TOPIC)
-            || (model.first_lost_offset(record.partition_id)).is_some_and(|it| it <= record.offset)
+            || (model.first_lost_offset(record.partition_id, losses))
+                .is_some_and(|it| it <= record.offset)
             || (self.resets.get(&record.partition_id)).is_some_and(|it| it.done_at.is_none())
     }
 
     fn keeps_locks(&self, record: RecordId, leadership: Option<Leadership>) -> bool {
-        leadership.is_some_and(|(node, _)| {
-            let machine = self.cluster.machine(node).address();
-            self.cluster.event_log.find(machine, FAILED_WRITE).is_none()
-                && !self.may_be_forgotten(record)
-        })
+        leadership.is_some() && !self.may_be_forgotten(record)
     }
 
     /// A broker's clock may be 5 % fast.

@@ -75,6 +75,7 @@ scenarios! {
     dead_letters_survive_failovers: the_dead_letter_topic_is_offline, three_brokers;
     an_acknowledgement_fails_without_its_coordinator: the_coordinator_is_down, three_brokers;
     an_unclean_election_skips_no_new_record: accepted_records_are_lost, three_brokers;
+    a_diverged_leader_skips_none_of_its_records: the_first_leader_returns, three_brokers;
 }
 
 /// The broker's locks are half as long as the model believes.
@@ -197,14 +198,8 @@ async fn the_coordinator_is_down(script: &Script) {
 
 /// Other records take the offsets of accepted ones, before the next leader loads the state.
 async fn accepted_records_are_lost(script: &Script) {
-    let (cluster, mut client) = (&script.cluster, Client::new(&script.cluster));
-    script.place(JOBS, &[A, B]).await;
-    script.place(OFFSETS_TOPIC, &[C]).await;
-    let configs = [
-        ("unclean.leader.election.enable", "true"),
-        ("min.insync.replicas", "1"),
-    ];
-    while !admin::configure(&mut client, JOBS, &configs).await {}
+    let cluster = &script.cluster;
+    script.allow_unclean_elections().await;
     cluster.end(B, ExitKind::Kill);
     script.produce().await;
     let mut session = script.acquire(2 * RECORDS).await;
@@ -213,8 +208,26 @@ async fn accepted_records_are_lost(script: &Script) {
     cluster.start(B);
     script.produce().await;
     script.produce().await;
-    let lost = cluster.model().first_lost_offset(script.partition_id);
+    let lost = cluster.model().first_lost_offset(script.partition_id, 0);
     assert_eq!(lost, Some(Offset::new(RECORDS as i64)));
+}
+
+/// Its log has records that nobody has fetched, at offsets that the next leader has delivered.
+async fn the_first_leader_returns(script: &Script) {
+    script.allow_unclean_elections().await;
+    for (old, new) in [(B, A), (A, B)] {
+        script.cluster.end(old, ExitKind::Kill);
+        script.cluster.start(new);
+        script.produce().await;
+    }
+    let mut session = script.acquire(2 * RECORDS).await;
+    script.acknowledge(&mut session, 2 * RECORDS, Accept).await;
+    script.cluster.end(B, ExitKind::Kill);
+    script.cluster.start(A);
+    script.produce().await;
+    script.cluster.start(B);
+    let mut session = script.acquire(2 * RECORDS).await;
+    script.acknowledge(&mut session, 2 * RECORDS, Accept).await;
 }
 
 pub(super) struct Script {
@@ -295,6 +308,16 @@ impl Script {
             }
         })
         .await;
+    }
+
+    async fn allow_unclean_elections(&self) {
+        self.place(JOBS, &[A, B]).await;
+        self.place(OFFSETS_TOPIC, &[C]).await;
+        let configs = [
+            ("unclean.leader.election.enable", "true"),
+            ("min.insync.replicas", "1"),
+        ];
+        while !admin::configure(&mut Client::new(&self.cluster), JOBS, &configs).await {}
     }
 
     /// Opens a session with the leader, and fetches until it holds that many `records`.

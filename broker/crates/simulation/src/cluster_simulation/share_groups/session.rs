@@ -16,6 +16,9 @@ use super::model::{DeliveryId, Leadership, NOT_HELD};
 use super::queue::Queue;
 use super::settings::Special;
 
+/// A leader warns of this when it drops a share-partition with all its locks.
+const FAILED_WRITE: &str = "a share group cannot use a partition";
+
 pub(super) struct Session {
     queue: Rc<Queue>,
     node: Node,
@@ -116,7 +119,12 @@ impl Session {
     }
 
     fn leadership(&self, partition_id: PartitionId) -> Option<Leadership> {
-        let leaders = self.queue.cluster.leader_offsets();
-        Some((self.node, leaders.current_epoch(self.node, partition_id)?))
+        let (cluster, node) = (&self.queue.cluster, self.node);
+        let machine = cluster.machine(node).address();
+        Some(Leadership {
+            node,
+            epoch: cluster.leader_offsets().current_epoch(node, partition_id)?,
+            failures: cluster.event_log.count(machine, FAILED_WRITE),
+        })
     }
 }
