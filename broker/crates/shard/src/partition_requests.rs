@@ -279,9 +279,7 @@ impl PartitionRequest for MirrorAppend {
     }
 
     async fn execute(self, partition: &Partition, command: Self::Command) -> Outcome<Offset> {
-        partition
-            .outcome_as_leader(partition.append_to_mirror(command))
-            .await
+        partition.append_to_mirror(command).await
     }
 }
 

@@ -46,32 +46,41 @@ impl Partition {
     #[doc(hidden)]
     pub fn append_to_mirror(&self, command: MirrorCommand) -> LocalBoxFuture<'_, Outcome<Offset>> {
         Box::pin(async move {
-            let (start, deadline) = (command.source_start, command.deadline);
-            let left = || deadline.duration_since(now());
-            let appended = timeout(left(), self.commit_to_mirror(command)).await;
-            let appended = appended.unwrap_or_else(|Elapsed| Err(timed_out()));
-            // On a full disk, this deletion may free the space for the next attempt.
-            let is_full = |it: &ApiError| it.code == ErrorCode::KafkaStorageError;
-            let offsets = self.offsets();
-            let start = start.min(offsets.high_watermark);
-            if start > offsets.log_start_offset
-                && appended.as_ref().err().is_none_or(is_full)
-                && self.inner.replica.borrow().leads_mirror()
-            {
-                // The outcome shows whether the start has moved, and the next append tries again.
-                let (inner, left) = (Rc::clone(&self.inner), left());
-                let (done, deleted) = oneshot::channel();
-                spawn(
-                    async move { drop(done.send(timeout(left, inner.delete_before(start)).await)) },
-                )
-                .detach();
-                drop(timeout(DELETION_WAIT, deleted).await);
-            }
-            match appended {
-                Ok(end) => Outcome::ok(end, self.offsets()),
-                Err(rejection) => self.inner.rejected(rejection),
+            let outcome = self.outcome_as_leader(self.follow_source(command)).await;
+            // After a promotion, the high watermark may cover produced records.
+            let names_end = outcome.error_code() == ErrorCode::OffsetOutOfRange;
+            let checked = self.inner.replica.borrow().check_mirror_append();
+            match checked {
+                Err(rejection) if names_end => self.inner.rejected(rejection),
+                _ => outcome,
             }
         })
+    }
+
+    async fn follow_source(&self, command: MirrorCommand) -> Outcome<Offset> {
+        let (start, deadline) = (command.source_start, command.deadline);
+        let left = || deadline.duration_since(now());
+        let appended = timeout(left(), self.commit_to_mirror(command)).await;
+        let appended = appended.unwrap_or_else(|Elapsed| Err(timed_out()));
+        // On a full disk, this deletion may free the space for the next attempt.
+        let is_full = |it: &ApiError| it.code == ErrorCode::KafkaStorageError;
+        let offsets = self.offsets();
+        let start = start.min(offsets.high_watermark);
+        if start > offsets.log_start_offset
+            && appended.as_ref().err().is_none_or(is_full)
+            && self.inner.replica.borrow().leads_mirror()
+        {
+            // The outcome shows whether the start has moved, and the next append tries again.
+            let (inner, left) = (Rc::clone(&self.inner), left());
+            let (done, deleted) = oneshot::channel();
+            spawn(async move { drop(done.send(timeout(left, inner.delete_before(start)).await)) })
+                .detach();
+            drop(timeout(DELETION_WAIT, deleted).await);
+        }
+        match appended {
+            Ok(end) => Outcome::ok(end, self.offsets()),
+            Err(rejection) => self.inner.rejected(rejection),
+        }
     }
 
     async fn commit_to_mirror(&self, command: MirrorCommand) -> Result<Offset, ApiError> {

@@ -141,7 +141,7 @@ impl Model {
         reported_start: Offset,
     ) -> Result<bool, String> {
         let (epoch, history) = (
-            marks.leader_epoch,
+            self.begun_epoch(partition_id, log, marks.leader_epoch),
             &self.partitions.0[&partition_id].history,
         );
         if epoch < history.since() {
@@ -165,6 +165,27 @@ impl Model {
             false => reported_start,
         };
         partition.history.show(epoch, shown, binding_start)
+    }
+
+    /// A single replica keeps committing while it is promoted. If an append is in progress, the
+    /// promoted epoch begins after it, and until then the previous leadership continues.
+    fn begun_epoch(&self, id: PartitionId, log: &PartitionLog, epoch: LeaderEpoch) -> LeaderEpoch {
+        let (partition, noted) = (
+            &self.partitions.0[&id],
+            log.with_epochs(|it| Some(it.last()?.0)),
+        );
+        let has_begun = |it: &LeaderEpoch| partition.history.leaderships.contains_key(it);
+        let promoted = || {
+            self.metadata
+                .newest()?
+                .topic_by_id(id.0)?
+                .mirror_epochs()?
+                .promoted
+        };
+        match partition.was_alone && !has_begun(&epoch) && promoted() == Some(epoch) {
+            true => noted.filter(has_begun).unwrap_or(epoch),
+            false => epoch,
+        }
     }
 
     fn take_over(
