@@ -96,6 +96,10 @@ impl Member {
                 Err(error) => {
                     self.queue
                         .expect("a heartbeat", error, &[ErrorCode::NotCoordinator]);
+                    if error == ErrorCode::GroupIdNotFound {
+                        // The group's state is lost. A real worker would fail, and be restarted.
+                        *epoch = 0;
+                    }
                     return None;
                 }
             }
