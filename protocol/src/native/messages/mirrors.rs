@@ -42,7 +42,7 @@ fields! {
     pub struct MirrorsResponse: MirrorsResponseArgs {
         /// One for each mirror that the request names, in its order.
         pub results: Vec<MirrorResult>,
-        /// If the request names none: all mirrors, promoted ones too, by name.
+        /// The named mirrors without an error, or all if none is named. Promoted ones count too.
         pub mirrors: Vec<Mirror>,
     }
 
@@ -133,7 +133,7 @@ fields! {
     #[derive(Default)]
     #[non_exhaustive]
     pub struct MirrorOffsetCommitRequest: MirrorOffsetCommitRequestArgs {
-        /// The group, which must have no members.
+        /// The group. No member may subscribe to one of the topics.
         pub group: String,
         /// If false, a higher copied offset stays too, so that a late request undoes no newer one.
         pub may_lower: bool,
