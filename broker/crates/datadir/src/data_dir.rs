@@ -56,8 +56,7 @@ pub const IMPORT: &str = "import";
 pub struct DataDir {
     path: PathBuf,
     properties: Properties,
-    /// Closing the file releases the lock, however the process exits.
-    _lock: File,
+    _lock: LockedFile,
 }
 
 /// A running broker's listen addresses, as written to `ports.json`.
@@ -148,7 +147,7 @@ impl DataDir {
 /// Prevents a broker from starting in a data directory, until dropped.
 #[derive(Debug)]
 pub struct FolderLock {
-    _file: File,
+    _file: LockedFile,
 }
 
 impl FolderLock {
@@ -164,7 +163,18 @@ impl FolderLock {
     }
 }
 
-fn lock(dir: &Path) -> Result<File, DataDirError> {
+/// The kernel releases the lock however the process exits.
+#[derive(Debug)]
+struct LockedFile(File);
+
+impl Drop for LockedFile {
+    fn drop(&mut self) {
+        // Closing is not enough: a child that another thread spawns shares the lock until its exec.
+        let _ = self.0.unlock();
+    }
+}
+
+fn lock(dir: &Path) -> Result<LockedFile, DataDirError> {
     let path = dir.join(LOCK);
     let mut file = OpenOptions::new()
         .create(true)
@@ -189,7 +199,7 @@ fn lock(dir: &Path) -> Result<File, DataDirError> {
     }
     let pid = std::process::id().to_string();
     overwrite(&mut file, pid.as_bytes()).map_err(failed("write", &path))?;
-    Ok(file)
+    Ok(LockedFile(file))
 }
 
 /// Overwrites a file in place. Truncating first would free blocks that a full disk may not give

@@ -359,3 +359,13 @@ fn the_metadata_of_an_earlier_disk_does_not_rename_a_directory() {
     fs::copy(from, to).unwrap();
     assert_eq!(DataDir::open(&config).unwrap().directory(), directory);
 }
+
+#[test]
+fn a_descriptor_that_a_child_inherited_does_not_keep_the_lock() {
+    let dir = tempfile::tempdir().unwrap();
+    let held = lock(dir.path()).unwrap();
+    let _inherited = held.0.try_clone().unwrap();
+    assert!(matches!(lock(dir.path()), Err(DataDirError::InUse { .. })));
+    drop(held);
+    lock(dir.path()).unwrap();
+}
