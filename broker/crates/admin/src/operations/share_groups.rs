@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use corelog_coordinator::group::share::{
-    ShareCommand, ShareGroupDescription, ShareOffset, ShareResponse,
+    NewStartOffset, ShareCommand, ShareGroupDescription, ShareOffset, ShareResponse,
 };
 use corelog_listener::Access;
 use corelog_listener::groups::{call_share_group, check_share_groups, group_id};
@@ -72,7 +72,7 @@ pub(crate) struct OffsetReset<'a> {
     access: &'a Access,
     group: &'a str,
     topics: Vec<&'a str>,
-    offsets: Vec<(TopicPartition, Offset)>,
+    offsets: Vec<NewStartOffset>,
 }
 
 impl<'a> OffsetReset<'a> {
@@ -98,28 +98,57 @@ impl<'a> OffsetReset<'a> {
         }
         let offset = Offset::try_from(offset)
             .map_err(|error| ApiError::new(ErrorCode::InvalidRequest, error.to_string()))?;
-        let id = TopicPartition {
+        let partition = TopicPartition {
             topic_id: topic.id,
             partition: PartitionIndex::new(index),
         };
         self.topics.push(name);
-        self.offsets.push((id, offset));
+        self.offsets.push(NewStartOffset {
+            partition,
+            offset,
+            leader_epoch: None,
+        });
         Ok(())
     }
 
     /// Creates the group if it does not exist, unless no offset was added.
-    pub(crate) async fn apply(self) -> Result<(), ApiError> {
+    pub(crate) async fn apply(mut self) -> Result<(), ApiError> {
         let (access, group) = (self.access, self.group);
         check_share_groups(access)?;
         let what = format!("reset offsets of share group `{}`", group_id(group)?);
         check_batch_size(group, self.topics.iter().map(|name| (*name, 1)))?;
         let is_empty = self.offsets.is_empty();
-        let altering = call_share_group(access, group, ShareCommand::AlterOffsets(self.offsets));
+        let altering = async {
+            access.check_group(Operation::Read, group)?;
+            self.find_leader_epochs().await?;
+            call_share_group(access, group, ShareCommand::AlterOffsets(self.offsets)).await
+        };
         match audited(access, what, altering).await {
             // The errors of the partitions say more.
             Err(error) if is_empty && error.code == ErrorCode::GroupIdNotFound => Ok(()),
             result => result.map(drop),
         }
+    }
+
+    /// Asks the leaders, because an outdated epoch from this broker's metadata would undo the reset.
+    async fn find_leader_epochs(&mut self) -> Result<(), ApiError> {
+        let named = self.offsets.iter_mut().zip(&self.topics);
+        let starts = Vec::from_iter(named.filter(|(it, _)| it.offset > Offset::ZERO));
+        let partitions = starts.iter().map(|(it, _)| it.partition).collect();
+        let logs = self.access.router().log_offsets(partitions).await;
+        for ((start, topic), log) in starts.into_iter().zip(logs) {
+            let log = log.map_err(|error| {
+                let index = start.partition.partition;
+                let message = format!(
+                    "no offset is reset, because the leader of {topic}-{index} is not available \
+                     ({error}): try again, or leave that partition out"
+                );
+                // Kafka's admin client retries only the errors of coordinators.
+                ApiError::new(ErrorCode::CoordinatorNotAvailable, message)
+            })?;
+            start.leader_epoch = Some(log.leader_epoch);
+        }
+        Ok(())
     }
 }
 

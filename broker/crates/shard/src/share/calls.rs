@@ -279,7 +279,9 @@ mod tests {
         );
         assert_kept::<<WriteShareStates as Call>::Answer>(json!([{"Ok": null}]));
         assert_kept::<ListLogOffsets>(json!({"partitions": [partition]}));
-        assert_kept::<<ListLogOffsets as Call>::Answer>(json!([{"Ok": [8, 9]}]));
+        assert_kept::<<ListLogOffsets as Call>::Answer>(
+            json!([{"Ok": {"start": 8, "end": 9, "leader_epoch": 5}}]),
+        );
 
         let sent =
             b"\x82\xa9partition\x82\xa8topic_id\x92\x01\x02\xa9partition\x03\xa5batch\xc4\x02xy";

@@ -1,11 +1,10 @@
 //! The lag of share groups (KIP-1226). A coordinator has their start offsets, and asks the
 //! partitions' leaders where the logs end.
 
-use std::ops::Range;
 use std::time::Duration;
 
 use corelog_peer::Call;
-use corelog_protocol::{ErrorCode, IsolationLevel, Offset, OffsetQuery, RouteHint};
+use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, OffsetQuery, RouteHint};
 use corelog_replica::partition::{ListOffsetsCommand, OffsetSpec, ReadFrom};
 use corelog_runtime::{now, spawn, timeout};
 use corelog_telemetry::metrics::ShareGroupLags;
@@ -19,7 +18,16 @@ use crate::transactions::RemoteError;
 /// How long a scrape waits for the coordinators, and again for the leaders.
 const SCRAPE_TIMEOUT: Duration = Duration::from_millis(750);
 
-/// Asks a broker for the log start offsets and high watermarks of partitions that it leads.
+/// A partition's log, as its confirmed leader reports it.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct LogOffsets {
+    pub start: Offset,
+    /// The high watermark.
+    pub end: Offset,
+    pub leader_epoch: LeaderEpoch,
+}
+
+/// Asks a broker for the [`LogOffsets`] of partitions that it leads.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct ListLogOffsets {
     partitions: Vec<TopicPartition>,
@@ -27,7 +35,7 @@ pub(super) struct ListLogOffsets {
 
 impl Call for ListLogOffsets {
     const KIND: u16 = 46;
-    type Answer = Vec<Result<(Offset, Offset), RemoteError>>;
+    type Answer = Vec<Result<LogOffsets, RemoteError>>;
 }
 
 impl ListLogOffsets {
@@ -44,7 +52,11 @@ impl ListLogOffsets {
         let results = outcomes.await.into_iter().map(|outcome| {
             outcome.result?;
             let marks = outcome.marks.ok_or_else(no_response)?;
-            Ok((marks.log_start_offset, marks.high_watermark))
+            Ok(LogOffsets {
+                start: marks.log_start_offset,
+                end: marks.high_watermark,
+                leader_epoch: marks.leader_epoch,
+            })
         });
         results.collect()
     }
@@ -70,11 +82,11 @@ impl ListLogOffsets {
 }
 
 impl Router {
-    /// Each partition's range from its log start offset to its high watermark, wherever it is led.
+    /// Asks the partitions' leaders, on any broker.
     pub fn log_offsets(
         &self,
         partitions: Vec<TopicPartition>,
-    ) -> LocalBoxFuture<'_, Vec<Result<Range<Offset>, ApiError>>> {
+    ) -> LocalBoxFuture<'_, Vec<Result<LogOffsets, ApiError>>> {
         Box::pin(self.log_offsets_within(partitions, self.call_timeout()))
     }
 
@@ -82,7 +94,7 @@ impl Router {
         &self,
         partitions: Vec<TopicPartition>,
         max_wait: Duration,
-    ) -> Vec<Result<Range<Offset>, ApiError>> {
+    ) -> Vec<Result<LogOffsets, ApiError>> {
         let (image, here) = (self.image(), self.hint(self.shard_id()));
         let mut by_broker: Vec<(RouteHint, Vec<usize>)> = Vec::new();
         for (index, id) in partitions.iter().enumerate() {
@@ -102,9 +114,7 @@ impl Router {
         let mut results = vec![Err(no_response()); partitions.len()];
         for (indexes, call) in calls {
             for (index, result) in indexes.into_iter().zip(call.await) {
-                results[index] = result
-                    .map(|(start, end)| start..end)
-                    .map_err(ApiError::from);
+                results[index] = result.map_err(ApiError::from);
             }
         }
         results

@@ -146,13 +146,14 @@ fn execute(
         ShareCommand::DescribeOffsets => ShareResponse::Offsets(describe_offsets(offsets, topics)),
         ShareCommand::AlterOffsets(starts) => {
             check_empty(group, scope)?;
-            for (partition, _) in &starts {
-                topic_name(*partition, topics)?;
+            for start in &starts {
+                topic_name(start.partition, topics)?;
             }
-            for (partition, start) in starts {
+            for start in starts {
+                let (partition, epoch) = (start.partition, start.leader_epoch);
                 let count = initial_partitions(offsets, topic_name(partition, topics)?, topics);
                 let text = StateMetadata::encode(None, count);
-                store(offsets, partition, start, None, text, scope)?;
+                store(offsets, partition, start.offset, epoch, text, scope)?;
             }
             ShareResponse::OffsetsAltered
         }

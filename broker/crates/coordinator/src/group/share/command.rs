@@ -19,7 +19,7 @@ pub enum ShareCommand {
     DescribeOffsets,
     /// Sets the start offsets of existing partitions, and forgets their other state. Creates the
     /// group if it does not exist. The caller ensures that the records fit in a batch.
-    AlterOffsets(Vec<(TopicPartition, Offset)>),
+    AlterOffsets(Vec<NewStartOffset>),
     DeleteOffsets {
         topic: String,
     },
@@ -105,6 +105,15 @@ impl fmt::Display for ShareGroupState {
     }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NewStartOffset {
+    pub partition: TopicPartition,
+    pub offset: Offset,
+    /// The partition's epoch at the reset. Records of later epochs are delivered even if an unclean
+    /// election gives them lower offsets. Offset 0 needs no epoch.
+    pub leader_epoch: Option<LeaderEpoch>,
+}
+
 /// Reads a share-partition's state for its leader, and fences the writes of all earlier loads.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadState {
@@ -120,7 +129,7 @@ pub struct LoadState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadedState {
     pub state: StoredState,
-    /// The epoch of the leader whose log the state refers to; `None` after a reset.
+    /// The epoch of the leader whose log the state refers to; `None` after a reset to 0.
     pub written_in: Option<LeaderEpoch>,
     pub epochs: EpochHistory,
 }

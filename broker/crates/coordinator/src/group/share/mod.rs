@@ -18,8 +18,9 @@ mod metadata;
 mod record;
 
 pub use command::{
-    AllShareOffsets, LoadState, LoadedState, ShareCommand, ShareGroupDescription, ShareGroupState,
-    ShareHeartbeat, ShareHeartbeatReply, ShareMember, ShareOffset, ShareResponse, WriteState,
+    AllShareOffsets, LoadState, LoadedState, NewStartOffset, ShareCommand, ShareGroupDescription,
+    ShareGroupState, ShareHeartbeat, ShareHeartbeatReply, ShareMember, ShareOffset, ShareResponse,
+    WriteState,
 };
 pub use error::ShareError;
 pub(crate) use group::{MemberLimits, ShareGroup};

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use corelog_config::BrokerConfig;
 use corelog_coordinator::group::coordinator::Command;
-use corelog_coordinator::group::share::ShareCommand;
+use corelog_coordinator::group::share::{NewStartOffset, ShareCommand};
 use corelog_coordinator::share::Acknowledgement;
 use corelog_log::{JournalOptions, KnownTopics, LogOptions, ShardLog, recover};
 use corelog_metadata::{
@@ -156,7 +156,11 @@ impl Broker {
     }
 
     async fn reset(&self, offset: i64) {
-        let offsets = all_jobs().map(|id| (id, Offset::new(offset)));
+        let offsets = all_jobs().map(|partition| NewStartOffset {
+            partition,
+            offset: Offset::new(offset),
+            leader_epoch: None,
+        });
         let command = Command::Share(ShareCommand::AlterOffsets(offsets.into()));
         let router = self.router();
         let outcome = router.group(GroupId::new(GROUP), command, Duration::ZERO);

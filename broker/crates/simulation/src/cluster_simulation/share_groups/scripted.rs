@@ -23,6 +23,7 @@ use super::super::{catch, run_seeds_with};
 use super::connection::AcknowledgeType::{self, Accept, Reject, Release, Renew};
 use super::connection::{Acknowledgements, Fetch, Request};
 use super::member;
+use super::model::Reset;
 use super::queue::Queue;
 use super::session::Session;
 use super::settings::{DEAD_LETTERS, JOBS, ShareSettings};
@@ -76,6 +77,8 @@ scenarios! {
     an_acknowledgement_fails_without_its_coordinator: the_coordinator_is_down, three_brokers;
     an_unclean_election_skips_no_new_record: accepted_records_are_lost, three_brokers;
     a_diverged_leader_skips_none_of_its_records: the_first_leader_returns, three_brokers;
+    a_reset_skips_no_record_of_an_unclean_leader: records_below_a_reset_are_lost, three_brokers;
+    a_reset_survives_a_clean_election: the_leader_changes_around_a_reset, three_brokers;
 }
 
 /// The broker's locks are half as long as the model believes.
@@ -230,6 +233,29 @@ async fn the_first_leader_returns(script: &Script) {
     script.acknowledge(&mut session, 2 * RECORDS, Accept).await;
 }
 
+/// New records take offsets below that of the reset, before any leader has loaded the state.
+async fn records_below_a_reset_are_lost(script: &Script) {
+    script.allow_unclean_elections().await;
+    script.cluster.end(B, ExitKind::Kill);
+    script.produce().await;
+    script.reset(2 * RECORDS).await;
+    script.cluster.end(A, ExitKind::Kill);
+    script.cluster.start(B);
+    script.produce().await;
+    script.produce().await;
+    script.expect_start(RECORDS, 2 * RECORDS).await;
+}
+
+async fn the_leader_changes_around_a_reset(script: &Script) {
+    script.place(JOBS, &[A, B]).await;
+    script.place(JOBS, &[B, A]).await;
+    script.produce().await;
+    script.reset(2 * RECORDS).await;
+    script.place(JOBS, &[A, B]).await;
+    script.produce().await;
+    script.expect_start(2 * RECORDS, RECORDS).await;
+}
+
 pub(super) struct Script {
     cluster: Rc<Cluster>,
     queue: Rc<Queue>,
@@ -240,23 +266,38 @@ impl Script {
     /// Creates the group without members, and produces a batch.
     pub(super) async fn begin(cluster: &Rc<Cluster>) -> Self {
         let queue = Queue::create(cluster).await;
-        let (mut client, partition_id) = (Client::new(cluster), queue.first_partition(JOBS));
-        let offsets = [ShareStartOffset::new(
-            JOBS.to_owned(),
-            partition_id.1,
-            Offset::ZERO,
-        )];
-        within(cluster, "the group", async {
-            while share::reset(&mut client, &offsets).await != Some(ErrorCode::None) {}
-        })
-        .await;
+        let partition_id = queue.first_partition(JOBS);
         let script = Self {
             cluster: Rc::clone(cluster),
             queue,
             partition_id,
         };
+        script.reset(0).await;
         script.produce().await;
         script
+    }
+
+    async fn reset(&self, offset: usize) {
+        let (mut client, offset) = (Client::new(&self.cluster), Offset::new(offset as i64));
+        let offsets = [ShareStartOffset::new(
+            JOBS.to_owned(),
+            self.partition_id.1,
+            offset,
+        )];
+        within(&self.cluster, "a reset", async {
+            while share::reset(&mut client, &offsets).await != Some(ErrorCode::None) {}
+        })
+        .await;
+    }
+
+    /// After a reset, checks that a member gets that many `records` from `offset` on.
+    async fn expect_start(&self, offset: usize, records: usize) {
+        let (offset, done_at) = (Offset::new(offset as i64), Some(self.cluster.world.age()));
+        let reset = Reset { offset, done_at };
+        self.queue.model().resets.insert(self.partition_id, reset);
+        let mut session = self.acquire(records).await;
+        assert_eq!(session.held()[0].offset, offset);
+        self.acknowledge(&mut session, records, Accept).await;
     }
 
     async fn end(self) {

@@ -110,9 +110,17 @@ impl Fixture {
         self.share(ShareCommand::Write(write)).map(drop)
     }
 
+    /// A reset in leader epoch 0.
+    fn reset_command(&self, start_offset: i64) -> ShareCommand {
+        ShareCommand::AlterOffsets(vec![NewStartOffset {
+            partition: self.share_partition(),
+            offset: Offset::new(start_offset),
+            leader_epoch: Some(LeaderEpoch::new(0)),
+        }])
+    }
+
     fn reset_state(&mut self, start_offset: i64) -> Result<(), ErrorCode> {
-        let starts = vec![(self.share_partition(), Offset::new(start_offset))];
-        self.share(ShareCommand::AlterOffsets(starts)).map(drop)
+        self.share(self.reset_command(start_offset)).map(drop)
     }
 
     fn last_record(&self) -> GroupRecord {
@@ -247,7 +255,7 @@ fn a_group_keeps_its_kind_until_it_is_deleted() {
             GroupIdNotFound
         );
     }
-    assert_eq!(fixture.load_state(0, 1), Ok((state(5, ""), None)));
+    assert_eq!(fixture.load_state(0, 1), Ok((state(5, ""), Some(0))));
 
     fixture.ask(GROUP, Command::Delete).unwrap();
     fixture.move_coordinator();
@@ -366,9 +374,8 @@ fn only_a_partition_that_was_added_to_a_known_topic_starts_at_its_first_record()
 #[test]
 fn resets_and_deletions_need_an_empty_group_and_fence_the_leader() {
     let topic = "orders".to_owned();
-    let starts = vec![(Fixture::new().share_partition(), Offset::new(100))];
     for command in [
-        Command::Share(ShareCommand::AlterOffsets(starts)),
+        Command::Share(Fixture::new().reset_command(100)),
         Command::Share(ShareCommand::DeleteOffsets { topic }),
         Command::Delete,
     ] {
