@@ -15,6 +15,7 @@ use corelog_protocol::kafka::messages::{
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage, RequestHeader, Writer};
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout};
 
 use super::dial::connect;
@@ -90,6 +91,7 @@ pub struct KafkaConnection {
     correlation_id: i32,
     /// Limits the memory that a response's claimed length reserves.
     largest_body: usize,
+    read_limit: Option<usize>,
     sasl: Option<Arc<SaslSettings>>,
     /// When to re-authenticate (KIP-368), if the broker limits the session.
     renew_at: Option<Instant>,
@@ -108,6 +110,7 @@ impl KafkaConnection {
             request_timeout: settings.request_timeout,
             correlation_id: 0,
             largest_body: 0,
+            read_limit: None,
             sasl: settings.security.sasl.clone(),
             renew_at: None,
         }
@@ -116,6 +119,31 @@ impl KafkaConnection {
     /// The `host:port` that was dialled.
     pub fn address(&self) -> &str {
         &self.address
+    }
+
+    /// From now on a response may have any length, and a call reads at most `bytes` of it. If it
+    /// has more, [`read_rest`](Self::read_rest) must precede the next call.
+    pub fn limit_reads(&mut self, bytes: usize) {
+        self.read_limit = Some(bytes);
+    }
+
+    /// Allocates and reads the response's unread bytes, within `request.timeout.ms`.
+    pub fn read_rest<'a>(
+        &'a mut self,
+        response: &'a mut KafkaResponse,
+    ) -> BoxFuture<'a, Result<(), ConnectionError>> {
+        Box::pin(async move {
+            let mut body = Vec::from(std::mem::take(&mut response.body));
+            body.reserve_exact(response.unread_bytes);
+            let read = timeout(
+                self.request_timeout,
+                self.read_into(&mut body, response.unread_bytes),
+            )
+            .await;
+            self.outcome(response.api, read)?;
+            (response.body, response.unread_bytes) = (body.into(), 0);
+            Ok(())
+        })
     }
 
     /// Sends a request, and waits up to `request.timeout.ms` for its response.
@@ -164,40 +192,52 @@ impl KafkaConnection {
         frame: Vec<u8>,
     ) -> BoxFuture<'_, Result<KafkaResponse, ConnectionError>> {
         Box::pin(async move {
-            let (address, waited) = (self.address.clone(), self.request_timeout);
-            let body = timeout(waited, async {
+            let read = timeout(self.request_timeout, async {
                 self.socket.write_all(&frame).await?;
                 self.socket.flush().await?;
                 self.read_body(api != KafkaApi::ApiVersions && api.is_flexible(version))
                     .await
-            });
-            match body.await {
-                Ok(Ok(body)) => Ok(KafkaResponse {
-                    address,
-                    version,
-                    body: body.into(),
-                }),
-                Ok(Err(error)) => {
-                    let error = ConnectionError::Socket {
-                        address,
-                        action: api.name(),
-                        source: Arc::new(error),
-                    };
-                    // In TLS 1.3, a client learns at its first read that its certificate was rejected.
-                    #[cfg(feature = "tls")]
-                    let error = super::tls::diagnose(error);
-                    Err(error)
-                }
-                Err(_elapsed) => Err(ConnectionError::RequestTimeout {
-                    address,
-                    request: api.name(),
-                    waited,
-                }),
-            }
+            })
+            .await;
+            let (body, unread_bytes) = self.outcome(api, read)?;
+            Ok(KafkaResponse {
+                address: self.address.clone(),
+                api,
+                version,
+                body: body.into(),
+                unread_bytes,
+            })
         })
     }
 
-    async fn read_body(&mut self, has_tagged_fields: bool) -> io::Result<Vec<u8>> {
+    fn outcome<T>(
+        &self,
+        api: KafkaApi,
+        read: Result<io::Result<T>, Elapsed>,
+    ) -> Result<T, ConnectionError> {
+        match read {
+            Ok(Ok(read)) => Ok(read),
+            Ok(Err(error)) => {
+                let error = ConnectionError::Socket {
+                    address: self.address.clone(),
+                    action: api.name(),
+                    source: Arc::new(error),
+                };
+                // In TLS 1.3, a client learns at its first read that its certificate was rejected.
+                #[cfg(feature = "tls")]
+                let error = super::tls::diagnose(error);
+                Err(error)
+            }
+            Err(_elapsed) => Err(ConnectionError::RequestTimeout {
+                address: self.address.clone(),
+                request: api.name(),
+                waited: self.request_timeout,
+            }),
+        }
+    }
+
+    /// Also returns the number of unread bytes.
+    async fn read_body(&mut self, has_tagged_fields: bool) -> io::Result<(Vec<u8>, usize)> {
         let length = self.socket.read_u32().await?;
         let mut frame = (&mut self.socket).take(length.into());
         // The protocol defines no tagged field for a response's header.
@@ -206,16 +246,24 @@ impl KafkaConnection {
         {
             return Err(io::Error::other("the response is not in Kafka's protocol"));
         }
-        if length > MAX_RESPONSE_BYTES {
+        if self.read_limit.is_none() && length > MAX_RESPONSE_BYTES {
             return Err(io::Error::other(format!(
                 "the response has {length} bytes, and the limit is {MAX_RESPONSE_BYTES}"
             )));
         }
-        let mut body = Vec::with_capacity((length as usize).min(2 * self.largest_body));
-        frame.read_to_end(&mut body).await?;
-        self.largest_body = self.largest_body.max(body.len());
-        match frame.limit() {
-            0 => Ok(body),
+        let whole = frame.limit() as usize;
+        let wanted = whole.min(self.read_limit.unwrap_or(whole));
+        let mut body = Vec::with_capacity(wanted.min(2 * self.largest_body));
+        self.read_into(&mut body, wanted).await?;
+        self.largest_body = self.largest_body.max(wanted);
+        Ok((body, whole - wanted))
+    }
+
+    async fn read_into(&mut self, body: &mut Vec<u8>, bytes: usize) -> io::Result<()> {
+        let mut part = (&mut self.socket).take(bytes as u64);
+        part.read_to_end(body).await?;
+        match part.limit() {
+            0 => Ok(()),
             _ => Err(io::ErrorKind::UnexpectedEof.into()),
         }
     }
@@ -284,11 +332,23 @@ impl KafkaConnection {
 /// The body of a response, from which its message borrows.
 pub struct KafkaResponse {
     address: String,
+    api: KafkaApi,
     version: i16,
     body: Bytes,
+    unread_bytes: usize,
 }
 
 impl KafkaResponse {
+    /// The part of the body that has been read.
+    pub fn bytes(&self) -> &[u8] {
+        &self.body
+    }
+
+    /// The length of the body beyond the connection's [limit](KafkaConnection::limit_reads).
+    pub fn unread_bytes(&self) -> usize {
+        self.unread_bytes
+    }
+
     /// Keeps bytes that the decoded message borrows, without a copy.
     ///
     /// # Panics

@@ -3,10 +3,12 @@
 use std::fs;
 use std::process::Command;
 
-use corelog_harness::holds_in_time;
+use corelog_client::{Admin, ClientConfig, NewTopic};
+use corelog_harness::{Cluster, holds_in_time, until};
 
 use super::Site;
 use crate::harness::console::Console;
+use crate::harness::{Running, corelog};
 
 #[test]
 fn a_source_that_lost_its_tail_stops_the_mirror_for_good() {
@@ -147,4 +149,105 @@ fn a_batch_above_the_request_limit_is_foreseen_and_stops_the_mirror() {
         1,
         "the batch at offset 4 of partition 0 is too large",
     );
+}
+
+#[test]
+fn a_batch_above_the_copiers_buffer_is_copied_or_stops_only_its_topic() {
+    let source = Site::start(&["message.max.bytes=16MiB"]);
+    let target = Site::start(&["socket.request.max.bytes=10MiB"]);
+    source.run("topic create huge large");
+    for (topic, bytes) in [("huge", 11 << 20), ("large", 9 << 20)] {
+        source.produce(
+            &format!("{topic} -X max.request.size=16000000"),
+            &"x".repeat(bytes),
+        );
+    }
+    let refusal = "huge: the batch at offset 0 of partition 0 is too large: it has 11534";
+    target.fails(
+        &format!("mirror run --dry-run --topic huge {}", source.as_source),
+        refusal,
+    );
+    let _copier = target.mirror(&source, "");
+    target.until("mirror status", 1, refusal);
+    source.produce("large", "x");
+    target.until("consume large -e -o beginning -f %S,", 0, "9437184,1,");
+}
+
+/// Three transactions are open in the mirror, and the source has deleted a single offset more: the
+/// second one's marker. Aborting another in its place would block `read_committed` for good.
+#[test]
+fn a_transaction_whose_marker_the_source_deleted_ends_in_the_mirror() {
+    let (source, target) = (Site::with_topics(&["orders"]), Site::start(&[]));
+    let [first, second, third] = ["first", "second", "third"].map(|it| source.begin(it));
+    let copier = target.mirror(&source, "");
+    target.until(
+        "consume orders -e -o beginning --isolation-level read_uncommitted",
+        0,
+        "third",
+    );
+    drop(copier);
+    source.runtime.block_on(second.commit()).unwrap();
+    source.until("topic delete-records orders --before 6", 0, "");
+    source.produce("orders", "later");
+    source.runtime.block_on(first.commit()).unwrap();
+
+    let _copier = target.mirror(&source, "");
+    target.until("mirror status", 0, "were open at offset 5");
+    source.runtime.block_on(third.commit()).unwrap();
+    until(|| target.records("orders") == "0:6:later");
+    target.until("mirror status", 0, "deleted offsets 5 to 5");
+}
+
+/// The follower hangs, so the leader acknowledges `acks=1` above its high watermark.
+#[test]
+fn a_promotion_waits_for_records_that_only_the_sources_leader_has() {
+    let (source, target) = (Cluster::start(3, ""), Site::start(&[]));
+    let [leader, follower] = target.runtime.block_on(async {
+        let config = ClientConfig::new().set("bootstrap.servers", source.bootstrap());
+        let admin = Admin::new(&config).await.unwrap();
+        let topic = NewTopic {
+            name: "orders".to_owned(),
+            partitions: Some(1),
+            replication_factor: Some(3),
+            configs: vec![("min.insync.replicas".to_owned(), "3".to_owned())],
+        };
+        admin
+            .create_topics(&[topic])
+            .await
+            .unwrap()
+            .remove(0)
+            .unwrap();
+        let controller = admin.describe_cluster().await.unwrap().controller;
+        let topic = admin
+            .describe_topics(&["orders"])
+            .await
+            .unwrap()
+            .remove(0)
+            .unwrap();
+        let replicas = &topic.partitions[0].replicas;
+        let follower = replicas[1..].iter().find(|it| Some(**it) != controller);
+        [replicas[0], *follower.unwrap()].map(|it| source.broker(it.get()))
+    });
+    let at_source = |line: &str, input: &str| {
+        let line = format!("{line} -b {}", leader.native());
+        let mut running = Running::start(corelog(&Vec::from_iter(line.split(' '))));
+        running.feed(input.as_bytes());
+        running.finish();
+    };
+    at_source("produce -q orders", "a\n");
+    let as_source = format!("--source={}", leader.kafka());
+    let _copier = target.run_copier(&as_source);
+    until(|| target.records("orders") == "0:0:a");
+
+    follower.pause();
+    at_source("produce -q orders --acks 1", "b\n");
+    let promote = format!("mirror promote orders --idle=0s {as_source}");
+    target.until(
+        &format!("{promote} --timeout=500ms"),
+        1,
+        "from offset 1 on that the source has not replicated",
+    );
+    follower.resume();
+    target.run(&promote);
+    assert_eq!(target.records("orders"), "0:0:a 0:1:b");
 }

@@ -126,9 +126,12 @@ impl Site {
     }
 
     pub(super) fn mirror(&self, source: &Self, options: &str) -> Copier {
+        self.run_copier(&format!("{} {options}", source.as_source))
+    }
+
+    pub(super) fn run_copier(&self, options: &str) -> Copier {
         let line = format!(
-            "mirror run {} --interval=100ms --http-listen=127.0.0.1:0 --format=json {options}",
-            source.as_source
+            "mirror run --interval=100ms --http-listen=127.0.0.1:0 --format=json {options}"
         );
         let mut process = Running::start(self.command(&line));
         let listening: Value = serde_json::from_str(&process.next_line()).unwrap();

@@ -17,10 +17,10 @@ use serde::Serialize;
 use super::acls::{Acls, not_copied};
 use super::arguments::{RunArguments, Security};
 use super::groups::GroupCopy;
-use super::problem::Problem;
+use super::problem::{Problem, Stop};
 use super::settings::{TOPICS_PER_REQUEST, TopicSettings};
 use super::some_of;
-use super::source::fetch::{FetchPosition, FetchSession};
+use super::source::fetch::{FetchPosition, FetchSession, FetchedPartition};
 use super::source::metadata::{SourceMetadata, SourceTopic};
 use super::source::{Source, SourceError};
 use crate::output::TextWriter;
@@ -51,7 +51,8 @@ struct Check<'a> {
 }
 
 impl Preflight {
-    /// Changes nothing. Fails if the source is evidently the wrong cluster.
+    /// Changes neither cluster, and gives `source` the target's limit for a batch. Fails if the
+    /// source is evidently the wrong cluster.
     pub(super) async fn run(
         source: &Source,
         admin: &Admin,
@@ -176,6 +177,7 @@ impl Check<'_> {
 
     async fn topics(&mut self, topics: &[&SourceTopic]) -> anyhow::Result<()> {
         let (request_limit, replicas) = self.target_limits().await?;
+        self.source.limit_batches(request_limit as usize);
         let (mut notes, mut problems) = (Remarks::new(), Remarks::new());
         let mut on_disk = HashMap::new();
         for some in topics.chunks(TOPICS_PER_REQUEST) {
@@ -256,7 +258,7 @@ impl Check<'_> {
         }
         let code = ErrorCode::TopicAuthorizationFailed;
         for session in sessions.values_mut() {
-            match Box::pin(session.fetch(self.source, 1, Duration::ZERO)).await {
+            match self.first_batches(session).await {
                 Ok(fetched) => forbidden.extend(
                     fetched
                         .into_iter()
@@ -277,6 +279,31 @@ impl Check<'_> {
             self.result
                 .problems
                 .push(format!("{}: {error}", some_of(&forbidden)));
+        }
+    }
+
+    /// Reports and leaves out each partition whose first batch is too large.
+    async fn first_batches(
+        &mut self,
+        session: &mut FetchSession,
+    ) -> Result<Vec<FetchedPartition>, SourceError> {
+        loop {
+            let fetched = Box::pin(session.fetch(self.source, 1, 1, Duration::ZERO)).await?;
+            let [
+                FetchedPartition {
+                    partition,
+                    refused_bytes: Some(bytes),
+                    ..
+                },
+            ] = &fetched.partitions[..]
+            else {
+                return Ok(fetched.partitions);
+            };
+            let problem = Stop::too_large(Offset::ZERO, *bytes).problem(partition.partition);
+            self.result
+                .problems
+                .push(format!("{}: {problem}", partition.topic));
+            session.forget(partition);
         }
     }
 

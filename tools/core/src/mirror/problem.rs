@@ -62,6 +62,10 @@ pub(super) enum Stop {
 }
 
 impl Stop {
+    pub(super) fn too_large(offset: Offset, bytes: usize) -> Self {
+        Self::TooLarge(offset, format!("it has {bytes} bytes"))
+    }
+
     /// Whether a restarted copier must not try again, because the source may no longer show the cause.
     pub(super) fn is_permanent(&self) -> bool {
         matches!(self, Self::Diverged(_) | Self::Compacted(_))

@@ -14,13 +14,13 @@ use super::partition::{Append, Fault, FetchContext, Partition};
 use super::topic::Topic;
 use super::{Copier, print_event};
 use crate::mirror::now;
-use crate::mirror::source::fetch::{FetchPosition, FetchSession, FetchedPartition};
+use crate::mirror::source::fetch::{FetchPosition, FetchSession, Fetched, FetchedPartition};
 use crate::mirror::state::{Change, Key, Skipped, SourceEpoch, State};
 use crate::mirror::status::describe_skipped;
 use crate::output;
 
-/// All fetchers together hold this much, in two responses each. A broker exceeds its response's
-/// limit only for a single larger batch.
+/// All fetchers together hold this much, in two responses each. A batch above a fetcher's share
+/// takes the rest from the memory of `source::large_batches`.
 const BUFFER_BYTES: usize = 32 << 20;
 const MAX_RESPONSE_BYTES: usize = 8 << 20;
 /// With `--rate`, responses are so small that each fetcher gets this many in a second.
@@ -68,17 +68,17 @@ pub(super) async fn run(copier: &Copier<'_>, broker: BrokerId) {
         writes = Writes::default();
         match fetched {
             Ok(fetched) => {
-                let bytes = fetched.iter().map(|it| it.records.len()).sum();
+                let bytes = fetched.partitions.iter().map(|it| it.records.len()).sum();
                 due = copier
                     .limiter
                     .as_ref()
                     .map(|it| it.charge(bytes, Instant::now()));
-                fetcher.accept(&fetched, bytes, &mut writes);
+                fetcher.accept(&fetched.partitions, bytes, &mut writes);
                 if Instant::now() >= next_sweep {
                     fetcher.sweep(&mut writes);
                     next_sweep = Instant::now() + SWEEP_INTERVAL;
                 }
-                if bytes > fetcher.buffer_share() {
+                if fetched.excess.is_some() {
                     std::mem::take(&mut writes).send(copier).await;
                 }
             }
@@ -89,9 +89,9 @@ pub(super) async fn run(copier: &Copier<'_>, broker: BrokerId) {
     }
 }
 
-impl Fetcher<'_> {
+impl<'a> Fetcher<'a> {
     fn buffer_share(&self) -> usize {
-        BUFFER_BYTES / 2 / self.copier.fetchers.borrow().len()
+        (BUFFER_BYTES / 2 / self.copier.fetchers.borrow().len()).min(MAX_RESPONSE_BYTES)
     }
 
     fn response_bytes(&self) -> usize {
@@ -101,9 +101,7 @@ impl Fetcher<'_> {
             .rate
             .map_or(usize::MAX, |it| it as usize);
         let by_rate = rate / RESPONSES_PER_SECOND / self.copier.fetchers.borrow().len();
-        self.buffer_share()
-            .min(by_rate)
-            .clamp(1, MAX_RESPONSE_BYTES)
+        self.buffer_share().min(by_rate).max(1)
     }
 
     /// `None` unless the partition is to be fetched from this broker.
@@ -146,21 +144,22 @@ impl Fetcher<'_> {
         old.keys().for_each(|it| self.session.forget(it));
     }
 
-    async fn fetch(&mut self, due: Option<Instant>) -> anyhow::Result<Vec<FetchedPartition>> {
+    async fn fetch(&mut self, due: Option<Instant>) -> anyhow::Result<Fetched<'a>> {
         if let Some(due) = due {
             sleep_until(due).await;
         }
-        let max_bytes = self.response_bytes() as i32;
+        let (max_bytes, buffer_bytes) = (self.response_bytes() as i32, self.buffer_share());
         let mut fetched = self
             .session
-            .fetch(&self.copier.source, max_bytes, MAX_WAIT)
+            .fetch(&self.copier.source, max_bytes, buffer_bytes, MAX_WAIT)
             .await?;
         // Before Kafka 3.1, a recreated topic answers in place of the old one.
-        if !self.session.by_id() && !fetched.is_empty() {
-            let mut names = Vec::from_iter(fetched.iter().map(|it| &*it.partition.topic));
+        if !self.session.by_id() && !fetched.partitions.is_empty() {
+            let mut names =
+                Vec::from_iter(fetched.partitions.iter().map(|it| &*it.partition.topic));
             names.dedup();
             let topics = self.copier.source_topics(Some(&names)).await?;
-            for it in &mut fetched {
+            for it in &mut fetched.partitions {
                 if topics.id(&it.partition.topic) != self.positions[&it.partition].1.topic_id {
                     it.error = Some(ErrorCode::UnknownTopicId);
                 }

@@ -13,6 +13,7 @@
 
 mod discovery;
 mod fetcher;
+mod lost_markers;
 mod metrics;
 mod monitor;
 mod partition;

@@ -15,6 +15,7 @@ use corelog_protocol::kafka::KafkaApi;
 use corelog_protocol::record::{BatchError, BatchView, MAGIC_POSITION, split_batches};
 use tokio::time::Instant;
 
+use super::lost_markers::{MarkerSearch, OpenTransaction};
 use crate::mirror::Millis;
 use crate::mirror::problem::{Failure, Stop};
 use crate::mirror::source::SourceError;
@@ -52,6 +53,8 @@ pub(super) struct Partition {
     pub(super) fetched_epoch: Option<LeaderEpoch>,
     /// False while the source has always begun above offset 0, and nothing is copied.
     has_followed: bool,
+    /// Nothing is appended while it lasts.
+    search: Option<Box<MarkerSearch>>,
 
     pub(super) reached_at: Option<Millis>,
     /// Whatever the mirror lacks was written after this time, or after the copy began.
@@ -103,7 +106,10 @@ pub(super) struct FetchContext {
 
 impl Partition {
     pub(super) fn fetch_offset(&self) -> Offset {
-        self.next.max(self.source.start)
+        match &self.search {
+            Some(search) => search.offset,
+            None => self.next.max(self.source.start),
+        }
     }
 
     /// Whether the source still has the mirror's last batch, and so can compare its epoch.
@@ -137,8 +143,17 @@ impl Partition {
         }
         self.has_followed |= mirror.end > Offset::ZERO || source.start == Offset::ZERO;
         (self.mirror, self.source, self.next, self.is_located) = (mirror, source, mirror.end, true);
-        self.fetched_epoch = None;
+        (self.fetched_epoch, self.search) = (None, None);
         Ok(())
+    }
+
+    /// Takes the mirror's open transactions, if the source was located beyond the mirror's end.
+    pub(super) fn search_markers(&mut self, open: Vec<OpenTransaction>) {
+        self.search = Some(Box::new(MarkerSearch::new(
+            self.next,
+            self.source.start,
+            open,
+        )));
     }
 
     /// Takes the response to a fetch at [`fetch_offset`](Self::fetch_offset).
@@ -162,11 +177,29 @@ impl Partition {
         if let Some(offset) = fetched.diverging_offset {
             return Err(Fault::Stop(Stop::Diverged(offset)));
         }
+        if let Some(bytes) = fetched.refused_bytes {
+            return Err(Fault::Stop(Stop::too_large(self.fetch_offset(), bytes)));
+        }
+        // Only a resumption finds the transactions that are open before a new gap.
+        if fetched.log_start_offset > Some(self.next.max(self.source.start)) {
+            return Err(Fault::Retry(None));
+        }
         self.source.start = fetched.log_start_offset.unwrap_or(self.source.start);
         self.source.end = fetched.high_watermark.unwrap_or(self.source.end);
         if !self.overlaps_source() || self.is_empty() {
             // The mirror keeps no record whose tombstone or marker it could have missed.
             (self.caught_up_at, self.milestone) = (context.now, None);
+        }
+
+        if let Some(mut search) = self.search.take() {
+            let first = BatchView::parse(&fetched.records).ok();
+            if let Some((batch, _)) = &first {
+                search.narrow(batch.base_offset());
+            }
+            let is_gap_known = first.is_some() || self.source.start == self.source.end;
+            if !(is_gap_known && search.is_done()) {
+                return self.read_ahead(search, &fetched.records, context);
+            }
         }
 
         let (mut end, mut bytes, mut epochs) = (self.next, 0, Vec::new());
@@ -205,6 +238,38 @@ impl Partition {
             }),
             None => self.follow_start(),
         })
+    }
+
+    /// Continues the search, and returns its markers once it is done.
+    fn read_ahead(
+        &mut self,
+        mut search: Box<MarkerSearch>,
+        records: &[u8],
+        context: FetchContext,
+    ) -> Result<Option<Append>, Fault> {
+        let mut bytes = 0;
+        for batch in split_batches(records) {
+            match self.check(batch, &records[bytes..], self.next, context) {
+                Ok(Some(batch)) => {
+                    search.pass(&batch);
+                    bytes += batch.size_in_bytes();
+                }
+                Err(Stop::Corrupt(_, cause)) if bytes == 0 => {
+                    return Err(self.corrupt(search.offset, cause));
+                }
+                Err(stop) if bytes == 0 => return Err(Fault::Stop(stop)),
+                Ok(None) | Err(_) => break,
+            }
+            if search.is_done() {
+                return Ok(Some(Append {
+                    batches: search.markers(),
+                    ..self.advance(search.gap_end, search.gap_end)
+                }));
+            }
+        }
+        self.search = Some(search);
+        self.reached(context.now);
+        Ok(None)
     }
 
     /// Checks the batch at the start of `bytes`, which follows `end`. `None` if it is cut off.
@@ -249,6 +314,7 @@ impl Partition {
         let Log { start, end } = self.source;
         // A start beyond the mirror's end comes with its batch, which may begin below it.
         let is_due = start > self.mirror.start
+            && self.search.is_none()
             && self.next == self.mirror.end
             && (start <= self.next || start == end);
         is_due.then(|| self.advance(start, self.next))
@@ -280,7 +346,11 @@ impl Partition {
         if is_complete {
             (self.milestone, self.backoff) = (None, Duration::ZERO);
         }
-        if is_complete || !self.has_append_failed {
+        if let Some(search) = &self.search {
+            if search.offset >= self.source.end {
+                Failure::update(&mut self.failure, Some(search.obstacle()), now);
+            }
+        } else if is_complete || !self.has_append_failed {
             self.failure = None;
         }
         self.milestone.get_or_insert((now, self.source.end));

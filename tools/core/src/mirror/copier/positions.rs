@@ -1,8 +1,12 @@
 //! Resumes suspended partitions: finds their leaders at the source, and both clusters' offsets.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
-use corelog_client::{ErrorCode, MirrorAppend, MirrorAppended, Offset, TopicPartition};
+use corelog_client::{
+    AdminError, ErrorCode, MirrorAppend, MirrorAppended, Offset, ProducerDescription,
+    TopicPartition,
+};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep};
@@ -20,11 +24,13 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(50);
 /// Rounds overlap, so that a silent broker delays only the partitions of one round.
 const MAX_ROUNDS: usize = 4;
 
-/// What the source has answered.
+/// What the source has answered, and what that made the copier ask the target.
 struct SourceLogs {
     topics: SourceTopics,
     starts: Offsets,
     ends: Offsets,
+    /// The producers of each mirror that ends below its source's start.
+    overtaken: HashMap<TopicPartition, Result<Vec<ProducerDescription>, AdminError>>,
 }
 
 pub(super) async fn run(copier: &Copier<'_>) {
@@ -64,10 +70,21 @@ async fn resume(copier: &Copier<'_>, probes: Vec<MirrorAppend>) {
             topics.offsets(&copier.source, &partitions, OffsetSpec::Earliest),
             topics.offsets(&copier.source, &partitions, OffsetSpec::Latest),
         );
+        let overtaken = partitions.iter().zip(&mirrors).filter(|(name, mirror)| {
+            has_end(mirror)
+                && mirror.end_offset > Offset::ZERO
+                && matches!(starts[*name], Ok(start) if start > mirror.end_offset)
+        });
+        let overtaken = Vec::from_iter(overtaken.map(|it| it.0.clone()));
+        let overtaken = match overtaken.is_empty() {
+            true => HashMap::new(),
+            false => Box::pin(copier.admin.describe_producers(&overtaken)).await?,
+        };
         Ok(SourceLogs {
             topics,
             starts,
             ends,
+            overtaken,
         })
     };
     let logs = logs.await.map_err(|it| output::chain(&it));
@@ -88,6 +105,10 @@ async fn resume(copier: &Copier<'_>, probes: Vec<MirrorAppend>) {
     copier.partitions_changed();
 }
 
+fn has_end(probed: &MirrorAppended) -> bool {
+    matches!(probed.error, ErrorCode::None | ErrorCode::OffsetOutOfRange)
+}
+
 impl SourceLogs {
     fn resume(
         &self,
@@ -96,7 +117,7 @@ impl SourceLogs {
         probed: &MirrorAppended,
         state: &State,
     ) -> Result<(), Fault> {
-        if !matches!(probed.error, ErrorCode::None | ErrorCode::OffsetOutOfRange) {
+        if !has_end(probed) {
             return Err(target_fault(probed));
         }
         let mirror = Log {
@@ -113,6 +134,11 @@ impl SourceLogs {
         let id = topic.mirror.id;
         let partition = topic.partition(name);
         partition.locate(mirror, source)?;
+        if let Some(producers) = self.overtaken.get(name) {
+            let producers = producers.as_ref().map_err(ToString::to_string)?;
+            let open = producers.iter().filter(|it| it.open_since.is_some());
+            partition.search_markers(open.map(|it| (it.producer_id, it.producer_epoch)).collect());
+        }
         partition.leader = self
             .topics
             .partition(name)

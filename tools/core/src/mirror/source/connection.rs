@@ -32,7 +32,7 @@ pub(super) enum Request<'a> {
 }
 
 pub(super) struct Connection {
-    kafka: KafkaConnection,
+    pub(super) kafka: KafkaConnection,
     versions: Vec<ApiVersion>,
 }
 

@@ -6,11 +6,17 @@ use bytes::Bytes;
 use corelog_client::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
 use corelog_protocol::kafka::messages::{FetchRequest, FetchResponse};
 use corelog_protocol::kafka::{KafkaApi, Records};
+use tokio::sync::SemaphorePermit;
 use tokio::time::Instant;
 
 use super::error::{check, error_of};
+use super::large_batches::CutPartition;
 use super::session_state::SessionState;
 use super::{Connection, Request, Source, SourceError};
+
+/// Upper bounds on what a response has beside its records. The first also fits a SASL response.
+const RESPONSE_OVERHEAD: usize = 16 << 10;
+const PARTITION_OVERHEAD: usize = 350;
 
 /// A fetch session with a connection of its own. After an error or a cancelled fetch, the next
 /// fetch opens both anew.
@@ -33,6 +39,12 @@ pub(crate) struct FetchPosition {
     pub(crate) max_bytes: i32,
 }
 
+pub(crate) struct Fetched<'a> {
+    pub(crate) partitions: Vec<FetchedPartition>,
+    /// The memory beyond the session's buffer. It must be released before the next fetch.
+    pub(crate) excess: Option<SemaphorePermit<'a>>,
+}
+
 pub(crate) struct FetchedPartition {
     pub(crate) partition: TopicPartition,
     pub(crate) error: Option<ErrorCode>,
@@ -40,6 +52,8 @@ pub(crate) struct FetchedPartition {
     pub(crate) log_start_offset: Option<Offset>,
     /// Where `last_fetched_epoch` ends at the source, if its log differs from what was fetched.
     pub(crate) diverging_offset: Option<Offset>,
+    /// The size of the next batch, if the target would refuse it. The response then has nothing else.
+    pub(crate) refused_bytes: Option<usize>,
     /// May begin before the position, and end inside a batch. It keeps the whole response in memory.
     pub(crate) records: Bytes,
 }
@@ -69,13 +83,14 @@ impl FetchSession {
     }
 
     /// Returns the partitions that have records, an error or other offsets than before. The first
-    /// batch is whole even if it exceeds the limits.
-    pub(crate) async fn fetch(
+    /// batch is whole even if it exceeds the limits, but beyond `buffer_bytes` it waits for memory.
+    pub(crate) async fn fetch<'a>(
         &mut self,
-        source: &Source,
+        source: &'a Source,
         max_bytes: i32,
+        buffer_bytes: usize,
         max_wait: Duration,
-    ) -> Result<Vec<FetchedPartition>, SourceError> {
+    ) -> Result<Fetched<'a>, SourceError> {
         if let Some(until) = self.throttled_until {
             tokio::time::sleep_until(until).await;
         }
@@ -98,7 +113,21 @@ impl FetchSession {
             true => Request::FetchById(request),
             false => Request::FetchByName(request),
         };
-        let body = connection.call(&request).await?;
+        let overhead = RESPONSE_OVERHEAD + PARTITION_OVERHEAD * self.state.partition_count();
+        connection.kafka.limit_reads(buffer_bytes + overhead);
+        let (mut body, mut excess) = (connection.call(&request).await?, None);
+        if body.unread_bytes() > 0 {
+            if let Some(cut) = source.large_batches.refused(&body, by_id) {
+                let partitions = vec![self.refusal(&cut)?];
+                return Ok(Fetched { partitions, excess });
+            }
+            excess = Some(
+                source
+                    .large_batches
+                    .read(&mut connection.kafka, &mut body)
+                    .await?,
+            );
+        }
         let response: FetchResponse<'_> = body.decode()?;
         // A busy broker evicts sessions.
         if self.state.is_incremental()
@@ -109,7 +138,8 @@ impl FetchSession {
         {
             self.connection = Some(connection);
             self.state.restart();
-            return Box::pin(self.fetch(source, max_bytes, max_wait)).await;
+            drop(excess);
+            return Box::pin(self.fetch(source, max_bytes, buffer_bytes, max_wait)).await;
         }
         check(KafkaApi::Fetch, response.error_code)?;
         self.connection = Some(connection);
@@ -129,9 +159,9 @@ impl FetchSession {
                     partition,
                     error: error_of(data.error_code),
                     high_watermark: Offset::from_sentinel(data.high_watermark),
-
                     log_start_offset: Offset::from_sentinel(data.log_start_offset),
                     diverging_offset: Offset::from_sentinel(data.diverging_epoch.end_offset),
+                    refused_bytes: None,
                     records: match data.records {
                         Records::Here(records) => body.share(records),
                         _ => Bytes::new(),
@@ -139,6 +169,22 @@ impl FetchSession {
                 });
             }
         }
-        Ok(fetched)
+        Ok(Fetched {
+            partitions: fetched,
+            excess,
+        })
+    }
+
+    fn refusal(&self, cut: &CutPartition<'_>) -> Result<FetchedPartition, SourceError> {
+        let partition = self.state.resolve(&cut.topic, cut.index);
+        Ok(FetchedPartition {
+            partition: partition.ok_or(SourceError::Invalid("an unknown partition"))?,
+            error: None,
+            high_watermark: None,
+            log_start_offset: None,
+            diverging_offset: None,
+            refused_bytes: Some(cut.first_batch_bytes),
+            records: Bytes::new(),
+        })
     }
 }

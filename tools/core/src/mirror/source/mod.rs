@@ -11,6 +11,7 @@ mod connection;
 mod error;
 pub(super) mod fetch;
 pub(super) mod groups;
+mod large_batches;
 pub(super) mod metadata;
 mod session_state;
 pub(super) mod topics;
@@ -22,6 +23,7 @@ use corelog_client::{BrokerId, ClientConfig, ConfigError, KafkaConnector, KafkaR
 
 use connection::{Connection, Request};
 pub(super) use error::SourceError;
+use large_batches::LargeBatches;
 
 /// The cluster that is copied. The other calls follow a successful [`metadata`](Self::metadata).
 pub(super) struct Source {
@@ -32,6 +34,7 @@ pub(super) struct Source {
     /// The address that is asked until it fails, because another broker's metadata may be older.
     preferred: RefCell<String>,
     idle: RefCell<Vec<Connection>>,
+    large_batches: LargeBatches,
 }
 
 impl Source {
@@ -51,7 +54,13 @@ impl Source {
             cluster_id: OnceCell::new(),
             brokers: RefCell::default(),
             idle: RefCell::default(),
+            large_batches: LargeBatches::new(),
         })
+    }
+
+    /// Sets the size of the largest batch that the target accepts.
+    pub(super) fn limit_batches(&self, bytes: usize) {
+        self.large_batches.max_batch_bytes.set(bytes);
     }
 
     fn address_of(&self, broker: BrokerId) -> Result<String, SourceError> {

@@ -73,6 +73,10 @@ impl SessionState {
         }
     }
 
+    pub(super) fn partition_count(&self) -> usize {
+        self.partitions.len()
+    }
+
     pub(super) fn restart(&mut self) {
         self.epoch = FULL;
     }

@@ -31,7 +31,7 @@ pub(crate) enum OffsetSpec {
     /// The high watermark.
     Latest,
     LastStable,
-    /// With the records that only the leader has. Corelog answers with the high watermark.
+    /// With the records that only the leader has.
     LogEnd,
 }
 

@@ -3,7 +3,10 @@
 use std::ops::Range;
 
 use corelog_client::{Compression, PartitionIndex, Timestamp, TopicPartition};
-use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchBuilder, empty_batch, patch_base_offset};
+use corelog_protocol::record::{
+    BATCH_HEADER_BYTES, BatchBuilder, EndMarker, empty_batch, patch_base_offset,
+};
+use corelog_protocol::{ProducerEpoch, ProducerId, TransactionOutcome};
 
 use super::*;
 
@@ -43,6 +46,7 @@ fn response(source: Range<i64>, batches: &[&[u8]]) -> FetchedPartition {
         high_watermark: Some(Offset::new(source.end)),
         log_start_offset: Some(Offset::new(source.start)),
         diverging_offset: None,
+        refused_bytes: None,
         records: batches.concat().into(),
     }
 }
@@ -115,6 +119,79 @@ fn offsets_that_the_source_deleted_first_are_reported() {
         assert_eq!(
             (partition.mirror, partition.follow_start()),
             (log(source), None)
+        );
+    }
+}
+
+/// A mirror that ends at 10, where producers 0 to 2 have open transactions.
+fn overtaken(source: Range<i64>) -> Partition {
+    let mut partition = located(0..10, source);
+    partition.search_markers(
+        (0..3)
+            .map(|it| (ProducerId::new(it), ProducerEpoch::ZERO))
+            .collect(),
+    );
+    partition
+}
+
+fn commit(offset: i64, producer: i64) -> Vec<u8> {
+    let marker = EndMarker {
+        producer_id: ProducerId::new(producer),
+        producer_epoch: ProducerEpoch::ZERO,
+        outcome: TransactionOutcome::Commit,
+        coordinator_epoch: 0,
+    };
+    let mut bytes = marker.batch(Timestamp::NONE).to_vec();
+    patch_base_offset(&mut bytes, Offset::new(offset), LeaderEpoch::new(0));
+    bytes
+}
+
+#[test]
+fn a_short_gap_gets_the_marker_of_the_producer_that_does_not_return() {
+    // The log start lies inside the first batch, so only offset 10 is missing.
+    let mut partition = overtaken(15..21);
+    assert_eq!(partition.take(&response(15..21, &[])), Ok(None));
+    let fetched = response(15..21, &[&batch(11..20, 0), &commit(20, 0)]);
+    assert_eq!(partition.take(&fetched), Ok(None));
+    assert_eq!(partition.fetch_offset().get(), 21);
+    assert!(partition.failure.is_some());
+
+    let append = partition
+        .take(&response(15..22, &[&commit(21, 2)]))
+        .unwrap()
+        .unwrap();
+    let markers = split_batches(&append.batches)
+        .flatten()
+        .map(|it| (it.base_offset().get(), it.producer_id()));
+    assert_eq!(Vec::from_iter(markers), [(10, Some(ProducerId::new(1)))]);
+    assert_eq!(append.skipped.unwrap().end_offset.get(), 11);
+    partition.answer(&append, ErrorCode::None).unwrap();
+    assert_eq!(partition.fetch_offset().get(), 15);
+    let append = partition.take(&fetched).unwrap().unwrap();
+    assert_eq!((append.batches, append.skipped), (fetched.records, None));
+}
+
+#[test]
+fn copying_waits_only_at_a_gap_with_fewer_offsets_than_open_transactions() {
+    for (source, records, waits) in [
+        (13..20, batch(13..20, 0), false),
+        (13..20, batch(12..20, 0), true),
+        (13..20, batch(10..20, 0), false),
+        (13..13, Vec::new(), false),
+        (12..12, Vec::new(), true),
+    ] {
+        let mut partition = overtaken(source.clone());
+        let append = partition.take(&response(source, &[&records])).unwrap();
+        assert_eq!(append.or(partition.follow_start()).is_none(), waits);
+    }
+}
+
+#[test]
+fn a_gap_that_opens_or_grows_suspends_the_partition() {
+    for mut partition in [located(0..10, 0..20), overtaken(11..20)] {
+        assert_eq!(
+            partition.take(&response(12..20, &[])),
+            Err(Fault::Retry(None))
         );
     }
 }
