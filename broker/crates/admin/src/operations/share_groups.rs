@@ -141,7 +141,8 @@ impl<'a> OffsetReset<'a> {
                 let index = start.partition.partition;
                 let message = format!(
                     "no offset is reset, because the leader of {topic}-{index} is not available \
-                     ({error}): try again, or leave that partition out"
+                     ({}): try again, or leave that partition out",
+                    error.message
                 );
                 // Kafka's admin client retries only the errors of coordinators.
                 ApiError::new(ErrorCode::CoordinatorNotAvailable, message)
