@@ -113,6 +113,24 @@ fn a_session_needs_its_epoch_and_room_on_the_broker() {
 }
 
 #[test]
+fn a_connection_is_charged_for_its_closed_sessions_until_it_opens_another() {
+    let queue = Queue::start("");
+    let mut member = queue.member("a");
+    member.request.max_records = 0;
+    for (requests, sessions) in [
+        (&[("a", 0), ("b", 0), ("a", -1), ("b", -1)][..], 2.0),
+        (&[("c", 0)], 1.0),
+    ] {
+        for &(id, epoch) in requests {
+            member.request.member_id = Some(id);
+            member.request.share_session_epoch = epoch;
+            assert_eq!(member.fetch(&[]).error, ErrorCode::None);
+        }
+        until(|| queue.broker.metrics().total("corelog_share_memory_bytes") == sessions * 4096.0);
+    }
+}
+
+#[test]
 fn a_session_with_too_many_partitions_ends_after_its_acknowledgements() {
     let queue = Queue::start("");
     queue.produce(0, &["job"; 2]);

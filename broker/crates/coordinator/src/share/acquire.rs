@@ -105,7 +105,7 @@ impl SharePartition {
         let counted = self.runs.iter().filter(|run| run.state != State::Skipped);
         Room {
             locks: i64::from(self.limits.locks) - counted.map(|run| run.length()).sum::<i64>(),
-            bytes: free_bytes(&self.runs),
+            bytes: free_bytes(&self.runs, self.max_stored_bytes),
         }
     }
 

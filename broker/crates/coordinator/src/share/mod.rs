@@ -34,5 +34,5 @@ pub use epochs::EpochHistory;
 pub use limits::DeliveryLimits;
 pub use partition::{DeadLetters, SharePartition};
 pub use runs::{DeadLetterCause, Holder, Revision};
-pub(crate) use stored::RUNS_BYTES_MAX;
+pub(crate) use stored::{RUNS_BYTES_GUARANTEED, RUNS_BYTES_MAX, reserved_bytes_of_text};
 pub use stored::{StoredState, UnreadableState};

@@ -7,7 +7,7 @@ use corelog_protocol::Offset;
 use corelog_runtime::Instant;
 
 use super::runs::{DeadLetterCause, Holder, Revision, Run, Runs, State};
-use super::stored::{RUN_BYTES_MAX, free_bytes};
+use super::stored::{RUN_BYTES_MAX, RUNS_BYTES_GUARANTEED, RUNS_BYTES_MAX, free_bytes};
 use super::{DeliveryLimits, StoredState, UnreadableState};
 
 const ALL_OFFSETS: Range<i64> = 0..i64::MAX;
@@ -17,6 +17,8 @@ const ALL_OFFSETS: Range<i64> = 0..i64::MAX;
 pub struct SharePartition {
     pub(super) runs: Runs,
     pub(super) limits: DeliveryLimits,
+    /// No new record is acquired if the stored runs could then outgrow this.
+    pub(super) max_stored_bytes: usize,
     revision: Revision,
     /// Cached until the next change, because every append to the log asks for it.
     pub(super) next_offset: OnceCell<Option<Offset>>,
@@ -35,6 +37,7 @@ impl SharePartition {
         let mut partition = Self {
             runs: stored.decode(limits.deliveries)?,
             limits,
+            max_stored_bytes: RUNS_BYTES_MAX,
             revision: 0,
             next_offset: OnceCell::new(),
         };
@@ -49,6 +52,20 @@ impl SharePartition {
         if !limits.has_dead_letter_topic {
             self.finish_dead_letters(Offset::ZERO..Offset::new(i64::MAX));
         }
+    }
+
+    /// While the coordinator's memory is low, new records are acquired only as far as their state
+    /// needs no more of it. Returns whether this is a change.
+    pub fn set_memory_low(&mut self, is_low: bool) -> bool {
+        let max_bytes = match is_low {
+            true => RUNS_BYTES_GUARANTEED,
+            false => RUNS_BYTES_MAX,
+        };
+        let has_changed = std::mem::replace(&mut self.max_stored_bytes, max_bytes) != max_bytes;
+        if has_changed {
+            self.next_offset.take();
+        }
+        has_changed
     }
 
     /// The state to write. A locked record appears as it was before its lock.
@@ -107,7 +124,7 @@ impl SharePartition {
             state.is_available().then_some(State::Skipped)
         });
         let end = self.runs.end();
-        if end < log_start && free_bytes(&self.runs) >= RUN_BYTES_MAX {
+        if end < log_start && free_bytes(&self.runs, self.max_stored_bytes) >= RUN_BYTES_MAX {
             self.apply(&[Run::new(end..log_start, State::Skipped)]);
         }
     }

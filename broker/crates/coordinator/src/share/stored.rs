@@ -11,6 +11,8 @@ use super::runs::{DeadLetterCause, Run, Runs, State};
 
 /// An offset's metadata has at most 32,767 bytes, of which the other fields need some.
 pub(crate) const RUNS_BYTES_MAX: usize = 32_500;
+/// The coordinator always has room for runs that reserve this much.
+pub(crate) const RUNS_BYTES_GUARANTEED: usize = 128;
 /// The most that one run can take: a letter, and the digits of `i64::MAX`.
 pub(super) const RUN_BYTES_MAX: i64 = 20;
 const DONE: u8 = b'.';
@@ -71,7 +73,7 @@ impl StoredState {
             runs.push(Run::new(runs.end()..end.ok_or(UnreadableState)?, state));
             rest = &rest[1 + digits..];
         }
-        match free_bytes(&runs) {
+        match free_bytes(&runs, RUNS_BYTES_MAX) {
             0.. => Ok(runs),
             _ => Err(UnreadableState),
         }
@@ -79,8 +81,8 @@ impl StoredState {
 }
 
 /// The bytes of the text that remain for further offsets. No change of state lowers this.
-pub(super) fn free_bytes(runs: &Runs) -> i64 {
-    RUNS_BYTES_MAX as i64 - runs.iter().map(reserved_bytes).sum::<i64>()
+pub(super) fn free_bytes(runs: &Runs, max_bytes: usize) -> i64 {
+    max_bytes as i64 - runs.iter().map(reserved_bytes).sum::<i64>()
 }
 
 /// The most that a run's text can grow to. Until a record is done, it may need its own letter.
@@ -89,6 +91,18 @@ pub(super) fn reserved_bytes(run: Run) -> i64 {
         length @ 2.. if run.state.is_done() => 2 + i64::from(length.ilog10()),
         length => length,
     }
+}
+
+/// The sum of [`reserved_bytes`] for encoded runs. Only further offsets raise it.
+pub(crate) fn reserved_bytes_of_text(runs: &str) -> usize {
+    let each = runs.as_bytes().chunk_by(|_, next| next.is_ascii_digit());
+    let with_digit =
+        |length, digit: &u8| RUNS_BYTES_MAX.min(10 * length + usize::from(digit - b'0'));
+    let reserved = each.map(|run| match run[0] {
+        DONE => run.len(),
+        _ => run[1..].iter().fold(0, with_digit).max(run.len()),
+    });
+    reserved.sum()
 }
 
 fn letter_of(state: State) -> u8 {

@@ -70,6 +70,8 @@ impl Attachments {
     pub(super) fn remove(&mut self, holder: Holder) -> bool {
         self.dequeue(holder);
         self.joining.retain(|it| it.0 != holder);
+        self.queue.shrink_to(2 * self.by_holder.len());
+        self.joining.shrink_to(2 * self.by_holder.len());
         self.by_holder.remove(&holder).is_some()
     }
 

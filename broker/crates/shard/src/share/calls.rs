@@ -57,13 +57,14 @@ pub(super) struct WriteShareStates {
 
 impl Call for WriteShareStates {
     const KIND: u16 = 45;
-    type Answer = Vec<Result<(), RemoteError>>;
+    /// Whether the coordinator's memory is low.
+    type Answer = Vec<Result<bool, RemoteError>>;
 }
 
 /// Loads and writes, each with its group.
 pub(super) type Commands = Vec<(String, ShareCommand)>;
 /// In the same order. Empty if the coordinator has not responded in time.
-pub(super) type CommandResults = Vec<Result<Option<LoadedState>, ApiError>>;
+pub(super) type CommandResults = Vec<Result<ShareResponse, ApiError>>;
 
 /// The writes of this turn, by coordinator. A task is about to send each list.
 #[derive(Default)]
@@ -72,7 +73,7 @@ pub(super) struct QueuedWrites(RefCell<Vec<WriteList>>);
 struct WriteList {
     to: CoordinatorLocation,
     writes: Vec<(String, WriteState)>,
-    replies: Vec<oneshot::Sender<Result<(), ApiError>>>,
+    replies: Vec<oneshot::Sender<Result<bool, ApiError>>>,
 }
 
 impl Router {
@@ -86,7 +87,7 @@ impl Router {
         let group = group.as_str().to_owned();
         if to.broker == self.broker_id() {
             let commands = vec![(group, ShareCommand::Load(load))];
-            return only_result(self.coordinate_on_shard(to, commands).await);
+            return loaded_state(self.coordinate_on_shard(to, commands).await);
         }
         let call = LoadShareState {
             coordinator_log: to.partition,
@@ -97,12 +98,13 @@ impl Router {
         Ok(response.map_err(|error| unreachable_broker(to.route(), &error))??)
     }
 
-    /// One attempt. The writes of one turn to one coordinator share a call.
+    /// One attempt. The writes of one turn to one coordinator share a call. Returns whether the
+    /// coordinator's memory is low.
     pub(super) async fn write_share_state(
         &self,
         group: &GroupId,
         write: WriteState,
-    ) -> Result<(), ApiError> {
+    ) -> Result<bool, ApiError> {
         let to = self.coordinator(group).await?;
         let response = self.queue_write(to, group, write);
         response.await.unwrap_or_else(|_| Err(no_response()))
@@ -113,7 +115,7 @@ impl Router {
         to: CoordinatorLocation,
         group: &GroupId,
         write: WriteState,
-    ) -> oneshot::Receiver<Result<(), ApiError>> {
+    ) -> oneshot::Receiver<Result<bool, ApiError>> {
         let (reply, response) = oneshot::channel();
         let write = (group.as_str().to_owned(), write);
         let mut lists = self.shard.share_groups.queued_writes.0.borrow_mut();
@@ -151,7 +153,10 @@ impl Router {
         };
         let results: Vec<_> = if to.broker == self.broker_id() {
             let results = self.coordinate_on_shard(to, call.into_commands()).await;
-            results.into_iter().map(|it| it.map(drop)).collect()
+            results
+                .into_iter()
+                .map(|it| it.map(is_memory_low))
+                .collect()
         } else {
             match self.call_leader(to.route(), &[to.partition], &call).await {
                 Ok(results) => results.into_iter().map(|it| Ok(it?)).collect(),
@@ -188,10 +193,10 @@ impl Router {
             let response = self
                 .shard
                 .coordinate(coordinator_log, group, command, Duration::ZERO);
-            Ok(match response.await? {
-                Response::Share(ShareResponse::Loaded(loaded)) => Some(loaded),
-                _ => None,
-            })
+            match response.await? {
+                Response::Share(response) => Ok(response),
+                _ => unreachable!("a share command has a share response"),
+            }
         });
         // Without a timeout, retries would pile up before a coordinator whose disk hangs.
         let results = timeout(self.call_timeout(), join_all(results)).await;
@@ -206,8 +211,15 @@ impl WriteShareStates {
     }
 }
 
-fn only_result(mut results: CommandResults) -> Result<Option<LoadedState>, ApiError> {
-    results.pop().unwrap_or_else(|| Err(no_response()))
+fn loaded_state(mut results: CommandResults) -> Result<Option<LoadedState>, ApiError> {
+    Ok(match results.pop().ok_or_else(no_response)?? {
+        ShareResponse::Loaded(loaded) => Some(loaded),
+        _ => None,
+    })
+}
+
+fn is_memory_low(response: ShareResponse) -> bool {
+    matches!(response, ShareResponse::Written { is_memory_low } if is_memory_low)
 }
 
 fn no_response() -> ApiError {
@@ -221,7 +233,7 @@ pub(crate) fn handle_call(router: Router, request: Request) -> LocalBoxFuture<'s
             LoadShareState::KIND => {
                 let handler = async |call: LoadShareState| {
                     let commands = vec![(call.group, ShareCommand::Load(call.load))];
-                    Ok(only_result(
+                    Ok(loaded_state(
                         router
                             .coordinate_shares(call.coordinator_log, commands)
                             .await,
@@ -234,7 +246,7 @@ pub(crate) fn handle_call(router: Router, request: Request) -> LocalBoxFuture<'s
                     let results =
                         router.coordinate_shares(call.coordinator_log, call.into_commands());
                     let results = results.await.into_iter();
-                    results.map(|it| Ok(it.map(drop)?)).collect()
+                    results.map(|it| Ok(it.map(is_memory_low)?)).collect()
                 };
                 request.answer(handler).await
             }
@@ -271,13 +283,13 @@ mod tests {
             json!({"coordinator_log": partition, "group": "a", "load": load}),
         );
         assert_kept::<<LoadShareState as Call>::Answer>(
-            json!({"Ok": {"state": state, "written_in": 5, "epochs": "5:0"}}),
+            json!({"Ok": {"state": state, "written_in": 5, "epochs": "5:0", "is_memory_low": true}}),
         );
         let write = json!({"partition": partition, "token": 6, "sequence": 7, "state": state, "epochs": ""});
         assert_kept::<WriteShareStates>(
             json!({"coordinator_log": partition, "writes": [["a", write]]}),
         );
-        assert_kept::<<WriteShareStates as Call>::Answer>(json!([{"Ok": null}]));
+        assert_kept::<<WriteShareStates as Call>::Answer>(json!([{"Ok": false}]));
         assert_kept::<ListLogOffsets>(json!({"partitions": [partition]}));
         assert_kept::<<ListLogOffsets as Call>::Answer>(
             json!([{"Ok": {"start": 8, "end": 9, "leader_epoch": 5}}]),

@@ -4,27 +4,26 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use corelog_protocol::ErrorCode;
-use corelog_runtime::{Permit, Semaphore};
+use corelog_runtime::remote::{self, ReplySender};
+use corelog_runtime::{Permit, Semaphore, spawn};
 use corelog_types::ApiError;
 
-/// About the memory that a session takes for a partition, on both shards together.
+/// About the memory that a session takes for a partition, and that the partition's leader takes for
+/// the session.
 pub(super) const SESSION_PARTITION_BYTES: usize = 256;
+
+/// The size of a [`SessionPermit`].
+pub(super) const SESSION_PERMIT_BYTES: usize = 4 << 10;
 
 /// Counts for the whole broker, because sessions migrate between shards.
 #[derive(Default)]
-pub struct ShareSessionCounts {
-    pub(super) sessions: SharedCount,
-    /// The partitions of all sessions, also those that this broker does not lead.
-    pub(super) partitions: SharedCount,
-}
+pub struct ShareSessionCounts(AtomicUsize);
 
-#[derive(Default)]
-pub(super) struct SharedCount(AtomicUsize);
-
-impl SharedCount {
+impl ShareSessionCounts {
     pub(super) fn get(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }
@@ -32,13 +31,13 @@ impl SharedCount {
     pub(super) fn increment_below(&self, limit: usize) -> bool {
         let is_below = self.0.fetch_add(1, Ordering::Relaxed) < limit;
         if !is_below {
-            self.subtract(1);
+            self.decrement();
         }
         is_below
     }
 
-    pub(super) fn subtract(&self, count: usize) {
-        self.0.fetch_sub(count, Ordering::Relaxed);
+    pub(super) fn decrement(&self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -51,6 +50,15 @@ struct Usage {
     used: Cell<usize>,
     /// From the memory of fetch sessions. While any is used, this includes the reserve.
     held: RefCell<Permit>,
+    /// Sessions get half of the limit, so that they leave memory for their share-partitions.
+    for_sessions: Semaphore,
+}
+
+/// A part of a session's memory. It counts on the shard that has granted it, until its last clone
+/// is dropped on any thread.
+#[derive(Clone)]
+pub struct SessionPermit {
+    _release: Arc<ReplySender<()>>,
 }
 
 /// Released on drop.
@@ -62,10 +70,12 @@ pub(super) struct MemoryPermit {
 impl ShareMemory {
     pub(super) fn new(session_memory: &Semaphore) -> Self {
         let nothing = session_memory.try_acquire(0).expect("nobody waits for it");
+        let limit = session_memory.available() / 2;
         Self(Rc::new(Usage {
-            limit: session_memory.available() / 2,
+            limit,
             used: Cell::new(0),
             held: RefCell::new(nothing),
+            for_sessions: Semaphore::new(limit / 2),
         }))
     }
 
@@ -88,6 +98,20 @@ impl ShareMemory {
         let mut permit = self.take(bytes + self.reserve())?;
         permit.resize(bytes)?;
         Ok(permit)
+    }
+
+    pub(super) fn session_permit(&self) -> Option<SessionPermit> {
+        let of_sessions = self.0.for_sessions.try_acquire(SESSION_PERMIT_BYTES)?;
+        let memory = self.admit(SESSION_PERMIT_BYTES).ok()?;
+        let (release, released) = remote::channel();
+        let hold = async move {
+            let _ = released.await;
+            drop((of_sessions, memory));
+        };
+        spawn(hold).detach();
+        Some(SessionPermit {
+            _release: Arc::new(release),
+        })
     }
 
     pub(super) fn take(&self, bytes: usize) -> Result<MemoryPermit, ApiError> {
@@ -130,6 +154,6 @@ pub(super) fn out_of_memory() -> ApiError {
     ApiError::new(
         ErrorCode::KafkaStorageError,
         "the broker's memory for share groups is used up: raise `shard.memory.bytes`, or use fewer \
-         share groups or partitions",
+         share groups, members or partitions",
     )
 }

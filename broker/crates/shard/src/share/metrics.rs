@@ -164,7 +164,7 @@ impl ShareGroups {
         ]);
         // All shards share one count.
         if snapshot.shard.get() == 0 {
-            let sessions = self.broker().counts.sessions.get() as u64;
+            let sessions = self.broker().counts.get() as u64;
             snapshot
                 .gauges
                 .push(("share_sessions", "The broker's share sessions.", sessions));

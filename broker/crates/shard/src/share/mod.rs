@@ -54,7 +54,7 @@ use corelog_types::{GroupId, TopicPartition};
 
 pub(crate) use calls::{CALL_KINDS, handle_call};
 pub use lag::LogOffsets;
-pub use limits::ShareSessionCounts;
+pub use limits::{SessionPermit, ShareSessionCounts};
 pub(crate) use message::ShareMessage;
 pub use request::{AcquiredRecords, ShareFetchParams, ShareOutcome, ShareResponse};
 pub use session::ShareSession;

@@ -12,9 +12,12 @@ use corelog_runtime::{Instant, now};
 use corelog_types::{ApiError, GroupId, TopicPartition};
 use futures_util::future::LocalBoxFuture;
 
+use super::ShareGroups;
 use super::acknowledge::AcknowledgeRequest;
 use super::fetch::Fetch;
-use super::limits::{SESSION_PARTITION_BYTES, ShareSessionCounts, out_of_memory};
+use super::limits::{
+    SESSION_PARTITION_BYTES, SESSION_PERMIT_BYTES, SessionPermit, ShareSessionCounts, out_of_memory,
+};
 use super::message::{Request, stopping};
 use super::reports::SessionHandle;
 use super::request::{Outcomes, ShareFetchParams, ShareResponse};
@@ -22,6 +25,9 @@ use crate::Router;
 
 /// How many more partitions a session may have than the cluster: topics may be new, or just deleted.
 const MAX_UNKNOWN_PARTITIONS: usize = 256;
+
+/// About the memory of a session without partitions, with the longest group id and member id.
+const BASE_BYTES: usize = 3 << 10;
 
 /// Holds nothing of its shard, so it can migrate with its connection. Dropping it on any thread
 /// releases its records.
@@ -38,6 +44,8 @@ pub struct ShareSession {
     /// With the offset of the image that it is from.
     config: Option<(i64, ShareGroupConfig)>,
     last_fetch_end: Instant,
+    /// Never empty.
+    permits: Vec<SessionPermit>,
     counts: Arc<ShareSessionCounts>,
 }
 
@@ -66,14 +74,12 @@ impl Router {
             1
         };
         let limit = broker.config.group_share_max_share_sessions as usize * usize::from(nodes);
-        if !broker.counts.sessions.increment_below(limit) {
+        let permit = groups.session_permit(&group)?;
+        if !broker.counts.increment_below(limit) {
             let cause = format!(
                 "this broker has {limit} share sessions: raise `group.share.max.share.sessions`"
             );
-            if groups.metrics.session_warning.is_due() {
-                tracing::warn!(group = ?group.as_str(), "a share session is refused: {cause}");
-            }
-            return Err(ApiError::new(ErrorCode::ShareSessionLimitReached, cause));
+            return Err(groups.refuse_session(&group, &cause));
         }
         groups.last_session_number.update(|it| it + 1);
         let holder =
@@ -86,6 +92,7 @@ impl Router {
             close_signals: Vec::new(),
             config: None,
             last_fetch_end: now(),
+            permits: vec![permit],
             counts: Arc::clone(&broker.counts),
         })
     }
@@ -173,12 +180,32 @@ impl Router {
     }
 }
 
+impl ShareGroups {
+    fn session_permit(&self, group: &GroupId) -> Result<SessionPermit, ApiError> {
+        let permit = self.memory.session_permit();
+        permit.ok_or_else(|| self.refuse_session(group, &out_of_memory().message))
+    }
+
+    #[cold]
+    fn refuse_session(&self, group: &GroupId, cause: &str) -> ApiError {
+        if self.metrics.session_warning.is_due() {
+            tracing::warn!(group = ?group.as_str(), "a share session is refused: {cause}");
+        }
+        ApiError::new(ErrorCode::ShareSessionLimitReached, cause.to_owned())
+    }
+}
+
 impl ShareSession {
+    /// Covers the session's ids, for a caller that keeps them longer than the session.
+    pub fn base_permit(&self) -> SessionPermit {
+        self.permits[0].clone()
+    }
+
     /// Adds a partition, which need not exist: clients name a partition only once, and this broker
     /// may not know its topic yet.
     ///
     /// # Errors
-    /// SHARE_SESSION_LIMIT_REACHED, if this session or all together have too many partitions.
+    /// SHARE_SESSION_LIMIT_REACHED, if this session has too many partitions or gets no memory.
     pub fn add(&mut self, router: &Router, id: TopicPartition) -> Result<(), ApiError> {
         if self.entries.contains_key(&id) {
             return Ok(());
@@ -191,16 +218,12 @@ impl ShareSession {
                 "the share session has more partitions than the cluster: fetch only assigned ones",
             ));
         }
-        let memory = router.shard.share_groups.memory.limit() * usize::from(router.shards());
-        if !self
-            .counts
-            .partitions
-            .increment_below(memory / SESSION_PARTITION_BYTES)
-        {
-            return Err(ApiError {
-                code: ErrorCode::ShareSessionLimitReached,
-                ..out_of_memory()
-            });
+        if self.permits.len() < permits_for(self.entries.len() + 1) {
+            let permit = router
+                .shard
+                .share_groups
+                .session_permit(&self.handle.group)?;
+            self.permits.push(permit);
         }
         let entry = Entry {
             is_ready: true,
@@ -216,7 +239,7 @@ impl ShareSession {
     /// Stops fetching from a partition. The records that the session holds there stay locked.
     pub fn forget(&mut self, id: TopicPartition) {
         if self.entries.remove(&id).is_some() {
-            self.counts.partitions.subtract(1);
+            self.permits.truncate(permits_for(self.entries.len()));
             self.forgotten.push(id);
         }
     }
@@ -356,7 +379,10 @@ impl ShareSession {
 impl Drop for ShareSession {
     fn drop(&mut self) {
         self.handle.close();
-        self.counts.sessions.subtract(1);
-        self.counts.partitions.subtract(self.entries.len());
+        self.counts.decrement();
     }
+}
+
+fn permits_for(partitions: usize) -> usize {
+    (BASE_BYTES + partitions * SESSION_PARTITION_BYTES).div_ceil(SESSION_PERMIT_BYTES)
 }

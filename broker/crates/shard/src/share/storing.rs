@@ -148,6 +148,7 @@ impl SharePartitionLeader {
         };
         let mut state = SharePartition::load(&loaded.state, (&*self.config.borrow()).into())
             .map_err(unreadable)?;
+        state.set_memory_low(loaded.is_memory_low);
         let (log, offsets) = self
             .partition
             .led_log(self.epoch)
@@ -212,6 +213,7 @@ impl SharePartitionLeader {
             .led_log(self.epoch)
             .ok_or_else(leader_changed)?;
         let epochs = log.with_epochs(<[_]>::to_vec);
+        let _memory = self.groups().memory.take(size_of_val(&*epochs))?;
         loop {
             while !writes.is_requested.get() {
                 let is_used =
@@ -230,13 +232,17 @@ impl SharePartitionLeader {
                 epochs: EpochHistory::below(&epochs, state.borrow().end_offset()),
             };
             metrics.writes.increment();
-            while let Err(error) = self
-                .router
-                .write_share_state(&self.group, write.clone())
-                .await
-            {
+            let is_memory_low = loop {
+                let written = self.router.write_share_state(&self.group, write.clone());
+                let error = match written.await {
+                    Ok(is_memory_low) => break is_memory_low,
+                    Err(error) => error,
+                };
                 let paused = self.pause_or_give_up(began, error).await;
                 paused.inspect_err(|_| metrics.write_failures.increment())?;
+            };
+            if state.borrow_mut().set_memory_low(is_memory_low) {
+                self.offer_records();
             }
             self.finish_write(revision);
         }

@@ -14,6 +14,9 @@ pub struct CoordinatorConfig {
     pub share: Arc<ShareGroupRules>,
     /// `group.share.max.size`: further members are rejected with GROUP_MAX_SIZE_REACHED.
     pub share_max_size: usize,
+    /// The memory for the state of a shard's share groups. Their members get as much again, and both
+    /// together fit the memory account's part `coordinators`.
+    pub share_memory_bytes: usize,
     /// `offsets.retention.minutes`
     pub offsets_retention: Duration,
     /// `offsets.retention.check.interval.ms`
@@ -35,6 +38,7 @@ impl Default for CoordinatorConfig {
             classic: ClassicConfig::default(),
             share: Arc::default(),
             share_max_size: 200,
+            share_memory_bytes: 16 << 20,
             offsets_retention: Duration::from_secs(7 * 24 * 60 * 60),
             offsets_retention_check_interval: Duration::from_secs(600),
             groups_max: 20_000,
@@ -66,6 +70,7 @@ impl From<&BrokerConfig> for CoordinatorConfig {
             },
             share: Arc::new(ShareGroupRules::of_broker(config)),
             share_max_size: config.group_share_max_size as usize,
+            share_memory_bytes: config.shard_memory_bytes.as_usize() / 16,
             offsets_retention: Duration::from_secs(
                 60 * u64::from(config.offsets_retention_minutes),
             ),

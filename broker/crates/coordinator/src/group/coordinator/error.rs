@@ -44,7 +44,7 @@ pub enum CoordinatorError {
     )]
     TooManyPending { max: usize },
     #[error(
-        "the members and state of the largest groups on this shard (core) would together exceed \
+        "the members of the largest groups on this shard (core) would together exceed \
          {max} bytes of memory: subscribe to fewer topics, or raise shard.memory.bytes and \
          offsets.topic.segment.bytes"
     )]

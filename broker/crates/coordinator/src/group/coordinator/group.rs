@@ -1,6 +1,7 @@
 //! One group: its offsets, and the state machine of its members.
 
 use std::collections::BTreeSet;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use corelog_metadata::TOPIC_NAME_BYTES_MAX;
@@ -9,7 +10,7 @@ use corelog_protocol::kafka::{ConsumerSubscription, GroupRecord};
 use corelog_runtime::Instant;
 use corelog_types::{GroupId, MemberId};
 
-use super::budget::Charge;
+use super::budget::{Charge, GroupBudget};
 use super::command::{
     Command, Description, GroupKind, GroupState, MemberIdentity, RequestContext, Response,
 };
@@ -28,6 +29,7 @@ pub(super) struct GroupContext<'a> {
     pub(super) group_id: &'a GroupId,
     pub(super) context: &'a RequestContext<'a>,
     pub(super) config: &'a CoordinatorConfig,
+    pub(super) budget: &'a Rc<GroupBudget>,
     /// Identifies the current command.
     pub(super) token: Token,
     pub(super) records: &'a mut Vec<GroupRecord>,
@@ -56,7 +58,7 @@ impl GroupContext<'_> {
 pub(super) struct Group {
     pub(super) members: Members,
     pub(super) offsets: Offsets,
-    /// Only large groups have one.
+    /// Only large groups and share groups have one.
     pub(super) charge: Option<Charge>,
     /// The group's entry in the coordinator's timers.
     timer: Option<Instant>,
@@ -204,7 +206,9 @@ impl Group {
     ) -> Result<Response, CoordinatorError> {
         let (group_id, context) = (scope.group_id, scope.context);
         match command {
-            Command::Share(command) => Ok(Response::Share(self.handle_share(command, scope)?)),
+            Command::Share(command) => Ok(Response::Share(
+                self.handle_share_within_budget(command, scope)?,
+            )),
             _ if self.is_share_group() => Ok(self.handle_as_share_group(command, scope)?),
             Command::Heartbeat(heartbeat) => self.heartbeat(&heartbeat, scope),
             Command::Join(..)

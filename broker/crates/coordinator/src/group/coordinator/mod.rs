@@ -19,6 +19,7 @@
 //! | `commits` | offset commit and fetch validation |
 //! | `offsets` | one group's committed offsets |
 //! | `share` | the commands for a share group |
+//! | `share_budget` | the memory of share groups |
 //! | `expiry` | offset expiration |
 //! | `pending` | offsets of open transactions |
 //! | `records` | conversion to and from Kafka's records |
@@ -37,12 +38,12 @@ mod offsets;
 mod pending;
 mod records;
 mod share;
+mod share_budget;
 #[cfg(test)]
 mod tests;
 
 pub use all_committed::{AllCommitted, CommittedGroup, CommittedPage};
 pub use budget::GroupBudget;
-use budget::UNCHARGED_STATE_BYTES;
 pub use command::{
     Command, Commit, CommittedTopic, Description, GroupKind, GroupState, ListedGroup,
     MemberIdentity, OffsetCopy, RequestContext, Response,
@@ -61,7 +62,7 @@ use corelog_runtime::Instant;
 use corelog_types::{GroupId, MemberId};
 
 use crate::group::classic::Token;
-use crate::group::share::{ShareCommand, ShareGroupRecord};
+use crate::group::share::ShareGroupRecord;
 use group::{Group, GroupContext};
 use pending::OpenTransactions;
 
@@ -245,19 +246,7 @@ impl Coordinator {
         self.budget.check(growth, &self.config)?;
         let resizes = matches!(
             command,
-            Command::Join(..)
-                | Command::Leave(_)
-                | Command::Delete
-                | Command::Share(
-                    ShareCommand::Heartbeat(_)
-                        | ShareCommand::Write(_)
-                        | ShareCommand::AlterOffsets(_)
-                        | ShareCommand::DeleteOffsets { .. }
-                )
-        );
-        let is_large_write = matches!(
-            &command,
-            Command::Share(ShareCommand::Write(it)) if it.state.runs.len() > UNCHARGED_STATE_BYTES
+            Command::Join(..) | Command::Leave(_) | Command::Delete
         );
         let resizes_by_records = matches!(command, Command::Heartbeat(_) | Command::Sync(_));
         let token = self.next_token;
@@ -266,6 +255,7 @@ impl Coordinator {
             group_id,
             context,
             config: &self.config,
+            budget: &self.budget,
             token,
             records,
             in_transaction,
@@ -273,7 +263,7 @@ impl Coordinator {
         };
         let result = group.handle(command, &mut scope);
         let is_resized = resizes || (resizes_by_records && !scope.records.is_empty());
-        if is_resized && (growth > 0 || is_large_write || group.charge.is_some()) {
+        if is_resized && (growth > 0 || group.charge.is_some()) {
             group.update_charge(&self.budget);
         }
         result
@@ -345,6 +335,7 @@ impl Coordinator {
                     group_id: &group_id,
                     context,
                     config: &self.config,
+                    budget: &self.budget,
                     token: self.next_token,
                     records,
                     in_transaction: &mut Vec::new(),

@@ -120,11 +120,13 @@ impl Offsets {
         known.into_iter().flat_map(|it| it.partitions.values())
     }
 
-    /// The total of what each offset's metadata has beyond `allowance` bytes.
-    pub(super) fn metadata_bytes_beyond(&self, allowance: usize) -> usize {
-        let all = self.by_topic.values().flat_map(|it| it.partitions.values());
-        all.map(|it| it.metadata.len().saturating_sub(allowance))
-            .sum()
+    pub(super) fn topic_count(&self) -> usize {
+        self.by_topic.len()
+    }
+
+    /// Includes the offsets of deleted topics.
+    pub(super) fn all(&self) -> impl Iterator<Item = &OffsetAndMetadata> {
+        self.by_topic.values().flat_map(|it| it.partitions.values())
     }
 
     /// Records the topic id of a replayed offset.

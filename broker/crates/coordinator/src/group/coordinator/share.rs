@@ -7,6 +7,7 @@ use corelog_types::TopicPartition;
 
 use super::group::{Group, GroupContext, Members, max_tombstones_per_batch};
 use super::offsets::Offsets;
+use super::share_budget::FreeMemory;
 use super::{Command, Commit, Coordinator, OffsetAndMetadata, Response};
 use crate::group::consumer::Topics;
 use crate::group::share::{
@@ -72,13 +73,14 @@ impl Group {
     pub(super) fn handle_share(
         &mut self,
         command: ShareCommand,
+        free: FreeMemory,
         scope: &mut GroupContext<'_>,
     ) -> Result<ShareResponse, ShareError> {
         match &mut self.members {
-            Members::Share(group) => execute(group, &mut self.offsets, command, scope),
+            Members::Share(group) => execute(group, &mut self.offsets, command, free, scope),
             Members::None if self.offsets.is_empty() => {
                 let mut group = Box::<ShareGroup>::default();
-                let response = execute(&mut group, &mut self.offsets, command, scope)?;
+                let response = execute(&mut group, &mut self.offsets, command, free, scope)?;
                 self.members = Members::Share(group);
                 Ok(response)
             }
@@ -123,9 +125,11 @@ fn execute(
     group: &mut ShareGroup,
     offsets: &mut Offsets,
     command: ShareCommand,
+    free: FreeMemory,
     scope: &mut GroupContext<'_>,
 ) -> Result<ShareResponse, ShareError> {
     let (now, topics) = (scope.context.now, scope.context.topics);
+    let is_memory_low = free.is_low_for_state;
     Ok(match command {
         ShareCommand::Heartbeat(heartbeat) => {
             let config = config_of(scope);
@@ -134,14 +138,15 @@ fn execute(
                 heartbeat_interval: config.heartbeat_interval,
                 max_size: scope.config.share_max_size,
                 metadata_bytes_max: scope.config.consumer.member_metadata_bytes_max,
+                free_bytes: free.member_bytes,
             };
             ShareResponse::Heartbeat(group.heartbeat(heartbeat, &limits, now, topics)?)
         }
         ShareCommand::Describe => ShareResponse::Described(group.describe()),
-        ShareCommand::Load(request) => load(offsets, &request, scope)?,
+        ShareCommand::Load(request) => load(offsets, &request, is_memory_low, scope)?,
         ShareCommand::Write(request) => {
             write(offsets, &request, scope)?;
-            ShareResponse::Written
+            ShareResponse::Written { is_memory_low }
         }
         ShareCommand::DescribeOffsets => ShareResponse::Offsets(describe_offsets(offsets, topics)),
         ShareCommand::AlterOffsets(starts) => {
@@ -185,6 +190,7 @@ fn check_empty(group: &ShareGroup, scope: &GroupContext<'_>) -> Result<(), Share
 fn load(
     offsets: &mut Offsets,
     request: &LoadState,
+    is_memory_low: bool,
     scope: &mut GroupContext<'_>,
 ) -> Result<ShareResponse, ShareError> {
     let partition = request.partition;
@@ -215,6 +221,7 @@ fn load(
         state,
         written_in,
         epochs,
+        is_memory_low,
     }))
 }
 

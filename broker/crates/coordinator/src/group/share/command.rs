@@ -33,7 +33,10 @@ pub enum ShareResponse {
     Loaded(LoadedState),
     /// The load has found no state, and has no initial offset.
     NeedsInitialOffset,
-    Written,
+    Written {
+        /// As in [`LoadedState`].
+        is_memory_low: bool,
+    },
     /// Sorted by topic name and partition.
     Offsets(Vec<ShareOffset>),
     OffsetsAltered,
@@ -132,6 +135,8 @@ pub struct LoadedState {
     /// The epoch of the leader whose log the state refers to; `None` after a reset to 0.
     pub written_in: Option<LeaderEpoch>,
     pub epochs: EpochHistory,
+    /// The coordinator may soon refuse a state that grows.
+    pub is_memory_low: bool,
 }
 
 /// Replaces a share-partition's state. The last write may be repeated unchanged.

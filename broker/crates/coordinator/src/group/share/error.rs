@@ -26,6 +26,16 @@ pub enum ShareError {
     Full(usize),
     #[error("a member's metadata may take at most {0} bytes: subscribe to fewer topics")]
     MemberTooLarge(usize),
+    #[error(
+        "the coordinator's memory for members of share groups is used up: stop some, or raise \
+         `shard.memory.bytes`"
+    )]
+    MemberMemoryFull,
+    #[error(
+        "the coordinator's memory for the state of share groups is used up: delete unused share \
+         groups, which never expire, or raise `shard.memory.bytes`"
+    )]
+    StateMemoryFull { code: ErrorCode },
     #[error("the share group still has members ({0}): stop them first")]
     NotEmpty(usize),
     #[error(
@@ -50,10 +60,10 @@ impl ShareError {
         match self {
             Self::InvalidRequest(_) | Self::MemberTooLarge(_) => ErrorCode::InvalidRequest,
             Self::NotShareGroup(_) => ErrorCode::GroupIdNotFound,
-            Self::IsShareGroup { code, .. } => *code,
+            Self::IsShareGroup { code, .. } | Self::StateMemoryFull { code } => *code,
             Self::UnknownMember(_) => ErrorCode::UnknownMemberId,
             Self::FencedMember { .. } => ErrorCode::FencedMemberEpoch,
-            Self::Full(_) => ErrorCode::GroupMaxSizeReached,
+            Self::Full(_) | Self::MemberMemoryFull => ErrorCode::GroupMaxSizeReached,
             Self::NotEmpty(_) => ErrorCode::NonEmptyGroup,
             Self::AwaitsMembers | Self::PartitionChanged => ErrorCode::CoordinatorLoadInProgress,
             Self::NoOffsets(_) => ErrorCode::UnknownTopicOrPartition,

@@ -13,8 +13,9 @@ use super::{
 };
 use crate::group::consumer::{Partitions, TopicPartition, Topics};
 
-/// A member's metadata counts towards the shard's budget for groups only beyond this size.
-const UNCHARGED_BYTES: usize = 16 << 10;
+/// About the memory of a member without its texts and partitions, and of each of its partitions.
+const MEMBER_BYTES: usize = 768;
+const ASSIGNED_PARTITION_BYTES: usize = 48;
 
 #[derive(Debug, Default)]
 pub(crate) struct ShareGroup {
@@ -47,6 +48,8 @@ pub(crate) struct MemberLimits {
     pub(crate) heartbeat_interval: Duration,
     pub(crate) max_size: usize,
     pub(crate) metadata_bytes_max: usize,
+    /// By how much the member's memory may grow.
+    pub(crate) free_bytes: usize,
 }
 
 impl ShareGroup {
@@ -98,8 +101,7 @@ impl ShareGroup {
         };
         let index = self.admit(&heartbeat, limits, now)?;
         if sent_epoch == ShareHeartbeat::LEAVE {
-            self.members.remove(index);
-            self.raise_epoch();
+            self.remove(index);
             reply.heartbeat_interval = Duration::ZERO;
             return Ok(reply);
         }
@@ -116,8 +118,21 @@ impl ShareGroup {
         if self.reassign(index, topics) || may_lack_assignment {
             reply.assignment = Some(self.members[index].described.assignment.clone());
         }
+        let member = &mut self.members[index];
+        let max_bytes = member.charged_bytes + limits.free_bytes;
+        member.charged_bytes = member.bytes();
+        if member.charged_bytes > max_bytes {
+            self.remove(index);
+            return Err(ShareError::MemberMemoryFull);
+        }
         reply.member_epoch = self.epoch;
         Ok(reply)
+    }
+
+    fn remove(&mut self, index: usize) {
+        self.members.remove(index);
+        self.members.shrink_to_fit();
+        self.raise_epoch();
     }
 
     /// Returns the index of the heartbeat's member, which is added if it joins.
@@ -245,13 +260,6 @@ impl ShareGroup {
     pub(crate) fn charged_bytes(&self) -> usize {
         self.members.iter().map(|it| it.charged_bytes).sum()
     }
-
-    /// By how much the heartbeat would raise [`ShareGroup::charged_bytes`].
-    pub(crate) fn growth(&self, heartbeat: &ShareHeartbeat) -> usize {
-        let known = self.find(&heartbeat.member_id);
-        let before = known.map_or(0, |index| self.members[index].charged_bytes);
-        heartbeat.charged_bytes().saturating_sub(before)
-    }
 }
 
 impl Member {
@@ -274,6 +282,18 @@ impl Member {
         }
     }
 
+    fn bytes(&self) -> usize {
+        let member = &self.described;
+        let names = &member.subscribed_topic_names;
+        let texts = names.iter().chain(&member.rack_id).map(String::len);
+        MEMBER_BYTES
+            + member.member_id.as_str().len()
+            + member.client_id.len()
+            + texts.sum::<usize>()
+            + names.capacity() * size_of::<String>()
+            + member.assignment.len() * ASSIGNED_PARTITION_BYTES
+    }
+
     fn reads(&self, topic: &str) -> bool {
         let names = &self.described.subscribed_topic_names;
         names.binary_search_by(|it| it.as_str().cmp(topic)).is_ok()
@@ -281,7 +301,7 @@ impl Member {
 
     /// Returns whether the subscription has changed.
     fn update(&mut self, heartbeat: ShareHeartbeat) -> bool {
-        let (member, charged_bytes) = (&mut self.described, heartbeat.charged_bytes());
+        let member = &mut self.described;
         self.sent_epoch = heartbeat.member_epoch;
         member.rack_id = heartbeat.rack_id.or(member.rack_id.take());
         member.client_id = heartbeat.client_id;
@@ -293,7 +313,6 @@ impl Member {
         names.dedup();
         let has_changed = names != member.subscribed_topic_names;
         member.subscribed_topic_names = names;
-        self.charged_bytes = charged_bytes;
         has_changed
     }
 }
@@ -321,13 +340,5 @@ impl ShareHeartbeat {
         let names = self.subscribed_topic_names.iter().flatten();
         let texts = names.chain(&self.rack_id).chain([&self.client_id]);
         texts.map(|text| size_of::<String>() + text.len()).sum()
-    }
-
-    /// The charge for a member with the metadata that this heartbeat carries.
-    pub(crate) fn charged_bytes(&self) -> usize {
-        match self.member_epoch {
-            Self::LEAVE => 0,
-            _ => self.bytes().saturating_sub(UNCHARGED_BYTES),
-        }
     }
 }

@@ -165,6 +165,20 @@ fn acquiring_stops_where_long_gaps_fill_the_text() {
 }
 
 #[test]
+fn at_low_memory_known_records_are_delivered_and_new_ones_stay_within_the_guarantee() {
+    let mut partition = SharePartition::load(&stored(0, "b300"), LIMITS).unwrap();
+    partition.set_memory_low(true);
+    assert_eq!(fetch(&mut partition, 0..1000).records, 300);
+    partition.skip_below(Offset::new(400));
+    assert_eq!(partition.stored(), stored(0, "b300"));
+    acknowledge(&mut partition, 0..300, &[Acknowledgement::ACCEPT]);
+    assert_eq!(fetch(&mut partition, 0..1000).records, 128);
+    assert_eq!(partition.next_offset(), None);
+    partition.set_memory_low(false);
+    assert_eq!(fetch(&mut partition, 0..1000).records, 572);
+}
+
+#[test]
 fn malformed_runs_are_not_loaded() {
     assert_eq!(stored(1200, "b3.120a").done(), Ok(120));
     let too_long = ["a32501", "a.9223372036854775807", "a99999999999999999999"];

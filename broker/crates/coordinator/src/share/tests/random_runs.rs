@@ -14,6 +14,7 @@ use rand::{Rng, SeedableRng};
 use super::model::{Entry, Model};
 use super::{LIMITS, offsets, stored};
 use crate::share::canary::{Canary, plant};
+use crate::share::stored::free_bytes;
 use crate::share::*;
 
 /// The total number of random steps. `CORELOG_TEST_STEPS` overrides it.
@@ -42,6 +43,7 @@ fn run_seed(seed: u64) -> Result<(), String> {
     let mut world = World::new(seed);
     for _ in 0..STEPS_OF_SEED {
         let before = (world.partition.revision(), world.partition.stored());
+        let end = world.partition.end_offset();
         world.step()?;
         world.compare()?;
         let stored = world.partition.stored();
@@ -49,6 +51,14 @@ fn run_seed(seed: u64) -> Result<(), String> {
             same("unwritten state", progress(&stored), progress(&before.1))?;
         }
         let loaded = SharePartition::load(&stored, world.model.limits).unwrap();
+        let reserved = reserved_bytes_of_text(&stored.runs);
+        same("free bytes", free_bytes(&loaded.runs, reserved), 0)?;
+        let has_grown = reserved > reserved_bytes_of_text(&before.1.runs);
+        same(
+            "growth without new offsets",
+            has_grown && loaded.end_offset() <= end,
+            false,
+        )?;
         same("loaded state", loaded.stored(), stored)?;
         if world.rng.random_ratio(seed as u32 % 4, 20) {
             world.partition = loaded;

@@ -13,7 +13,7 @@ use std::task::Poll;
 
 use corelog_protocol::ErrorCode;
 use corelog_shard::Router;
-use corelog_shard::share::ShareSession;
+use corelog_shard::share::{SessionPermit, ShareSession};
 use corelog_types::{ApiError, GroupId, MemberId};
 
 use crate::flow::FlowControl;
@@ -44,6 +44,8 @@ pub(in crate::kafka) struct SessionSlot {
     key: SessionKey,
     index: Arc<ShareSessions>,
     state: Mutex<State>,
+    /// The slot outlives its session, until its connection closes or opens another.
+    _memory: SessionPermit,
 }
 
 enum State {
@@ -157,14 +159,16 @@ impl OwnedSessions {
         if let Some(replaced) = indexed() {
             *lock(&replaced.state) = State::Ended;
         }
+        slots.retain(|it| !it.has_ended());
+        slots.shrink_to_fit();
         let session = Box::new(router.open_share_session(key.group.clone())?);
         let slot = Arc::new(SessionSlot {
             key: key.clone(),
             index: Arc::clone(index),
             state: Mutex::new(State::InUse),
+            _memory: session.base_permit(),
         });
         lock(&index.0).insert(key.clone(), Arc::downgrade(&slot));
-        slots.retain(|it| !it.has_ended());
         slots.push(Arc::clone(&slot));
         Ok((session, SessionGuard(Some(slot))))
     }

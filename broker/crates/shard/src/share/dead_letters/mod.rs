@@ -33,6 +33,9 @@ const TOPIC_SETTING: &str = "errors.deadletterqueue.group.enable";
 const MIN_BACKOFF: Duration = Duration::from_millis(20);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
+/// The most runs of dead letters in one append.
+const MAX_RUNS: usize = 1024;
+
 /// A share-partition collects its dropped dead letters for this long, and logs them in one line.
 const DROP_LOG_DELAY: Duration = Duration::from_secs(1);
 
@@ -69,7 +72,6 @@ impl AppendDeadLetters {
     }
 
     async fn send(self, router: &Router) -> Result<(), ApiError> {
-        let _memory = router.shard.share_groups.memory.take(self.batch.len())?;
         let leader = router.shard.leader_of(&router.image(), self.partition);
         let to = leader.ok_or_else(|| not_leader(None))?;
         if to.broker == router.broker_id() {
@@ -93,7 +95,9 @@ impl SharePartitionLeader {
     fn due_dead_letters(&self) -> Option<(String, Vec<DeadLetters>)> {
         let (config, state) = (self.config.borrow(), self.state.get()?.borrow());
         let topic = config.dead_letter_topic.as_ref()?;
-        let letters = state.dead_letters(self.writes.durable_revision.get());
+        let mut letters = state.dead_letters(self.writes.durable_revision.get());
+        letters.truncate(MAX_RUNS);
+        letters.shrink_to_fit();
         (!letters.is_empty()).then(|| (topic.clone(), letters))
     }
 
@@ -113,6 +117,7 @@ impl SharePartitionLeader {
                     if backoff == MAX_BACKOFF {
                         self.warn(Warning::DeadLettersDelayed, &error);
                     }
+                    drop(letters);
                     sleep(backoff).await;
                     backoff = MAX_BACKOFF.min(2 * backoff);
                     continue;
@@ -174,6 +179,8 @@ impl SharePartitionLeader {
         topic: &str,
         letters: &mut Vec<DeadLetters>,
     ) -> Result<(), ApiError> {
+        let bytes = letters.capacity() * size_of::<DeadLetters>();
+        let mut memory = self.groups().memory.take(bytes)?;
         let (partition, max_bytes) = self.dead_letter_partition(topic).await?;
         let mut records = FetchedData::Empty;
         if self.config.borrow().dead_letter_copy_record {
@@ -184,6 +191,8 @@ impl SharePartitionLeader {
         let max_bytes = max_bytes.min(self.groups().memory.reserve());
         let (batch, end) = DeadLetterBatch::build(self, letters, records, max_bytes);
         keep_below(letters, end);
+        letters.shrink_to_fit();
+        memory.resize(size_of_val(&**letters) + batch.len())?;
         AppendDeadLetters { partition, batch }
             .send(&self.router)
             .await

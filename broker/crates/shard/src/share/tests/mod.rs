@@ -6,13 +6,14 @@ mod costs;
 mod dead_letters;
 mod faults;
 mod fetching;
+mod memory;
 
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_config::BrokerConfig;
-use corelog_coordinator::group::coordinator::Command;
+use corelog_coordinator::group::coordinator::{Command, CoordinatorConfig};
 use corelog_coordinator::group::share::{NewStartOffset, ShareCommand};
 use corelog_coordinator::share::Acknowledgement;
 use corelog_log::{JournalOptions, KnownTopics, LogOptions, ShardLog, recover};
@@ -156,6 +157,10 @@ impl Broker {
     }
 
     async fn reset(&self, offset: i64) {
+        self.reset_group(GROUP, offset).await.unwrap();
+    }
+
+    async fn reset_group(&self, group: &str, offset: i64) -> Result<(), ErrorCode> {
         let offsets = all_jobs().map(|partition| NewStartOffset {
             partition,
             offset: Offset::new(offset),
@@ -163,8 +168,8 @@ impl Broker {
         });
         let command = Command::Share(ShareCommand::AlterOffsets(offsets.into()));
         let router = self.router();
-        let outcome = router.group(GroupId::new(GROUP), command, Duration::ZERO);
-        outcome.await.result.unwrap();
+        let outcome = router.group(GroupId::new(group), command, Duration::ZERO);
+        outcome.await.result.map(drop).map_err(|it| it.code)
     }
 
     /// Appends one batch, on the owning shard.
@@ -246,7 +251,10 @@ async fn start_shard(id: ShardId, mesh: MeshPort<ShardMessage>, disk: &Simulated
         defaults: BrokerDefaults::default(),
         mailbox_capacity: 64,
         mesh_messages: 64,
-        coordinators: Default::default(),
+        coordinators: CoordinatorConfig {
+            share_memory_bytes: 128 << 10,
+            ..CoordinatorConfig::default()
+        },
         offsets_topic: OffsetsTopicOptions::from(&BrokerConfig::default()),
         transactions: Default::default(),
     });

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use corelog_config::ByteSize;
 use corelog_protocol::ErrorCode::{
     self, CoordinatorLoadInProgress, FencedLeaderEpoch, FencedMemberEpoch, FencedStateEpoch,
     GroupIdNotFound, GroupMaxSizeReached, InvalidRequest, NonEmptyGroup, UnknownMemberId,
@@ -17,6 +16,8 @@ use crate::group::consumer::{Topic, Topics};
 use crate::group::coordinator::*;
 use crate::group::share::*;
 use crate::share::{EpochHistory, StoredState};
+
+mod memory;
 
 const GROUP: &str = "g";
 
@@ -175,31 +176,6 @@ fn a_member_keeps_a_partition_until_its_next_owner_has_it() {
     ] {
         let (_, assigned) = fixture.share_heartbeat(member, 0).unwrap();
         assert_eq!(assigned.unwrap(), partitions, "{member}");
-    }
-}
-
-#[test]
-fn large_states_keep_new_share_partitions_out_and_are_always_written() {
-    let mut config = CoordinatorConfig::default();
-    config.classic.max_metadata = ByteSize::kib(20);
-    config.classic.max_record = ByteSize::kib(20);
-    let mut fixture = Fixture::with(config);
-    fixture.share_heartbeat("a", 0).unwrap();
-    fixture.load_state(0, 1).unwrap();
-    let mut other = fixture.share_partition();
-    other.partition = partition(1);
-    let load = ShareCommand::Load(LoadState {
-        partition: other,
-        leader_epoch: LeaderEpoch::new(0),
-        token: 2,
-        initial_offset: Some(Offset::ZERO),
-    });
-    let full = Some(GroupMaxSizeReached);
-    for (sequence, pairs, error) in [(1, 10_000, full), (2, 16_000, full), (3, 1, None)] {
-        fixture
-            .write_state(1, sequence, state(100, &"a.".repeat(pairs)))
-            .unwrap();
-        assert_eq!(fixture.share(load.clone()).err(), error);
     }
 }
 
@@ -366,6 +342,7 @@ fn only_a_partition_that_was_added_to_a_known_topic_starts_at_its_first_record()
             state: state(start_offset, ""),
             written_in: Some(leader_epoch),
             epochs: EpochHistory::default(),
+            is_memory_low: false,
         };
         assert_eq!(response, Ok(ShareResponse::Loaded(expected)));
     }
