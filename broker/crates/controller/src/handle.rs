@@ -284,8 +284,27 @@ impl Controller {
         {
             return Ok(deletion_disabled(&self.image(), topics));
         }
+        let ExecuteResponse { outcome, offset } = self.commit(command).await?;
+        match self.applied.by_all(offset).await {
+            true => Ok(outcome),
+            false => Err(ControllerError::Stopping),
+        }
+    }
+
+    /// An image with all records that were committed before this call. It waits for no shard.
+    #[inline(never)]
+    pub fn latest_image(&self) -> LocalBoxFuture<'_, Result<Arc<MetadataImage>, ControllerError>> {
+        Box::pin(async move {
+            // The controller answers an empty command once a majority has confirmed that it leads.
+            let empty = Command::RecordRemoteLogs { steps: Vec::new() };
+            self.commit(empty).await.map(|_| self.image())
+        })
+    }
+
+    /// Has the controller decide a command, and waits until this node's image has its effect.
+    async fn commit(&self, command: Command) -> Result<ExecuteResponse, ControllerError> {
         let (call, began) = (Execute { command }, now());
-        let ExecuteResponse { outcome, offset } = loop {
+        let response = loop {
             match self.ask(&call, || self.decide(call.command.clone())).await {
                 // Safe to retry: at worst a block of ids goes unused.
                 Err(ControllerError::Unanswered)
@@ -298,13 +317,10 @@ impl Controller {
                 response => break response?,
             }
         };
-        let arrived = self.until(|image| image.offset >= offset);
+        let arrived = self.until(|image| image.offset >= response.offset);
         let arrived = timeout(self.controller_timeout(), arrived).await;
         arrived.map_err(|_| ControllerError::Unanswered)?;
-        match self.applied.by_all(offset).await {
-            true => Ok(outcome),
-            false => Err(ControllerError::Stopping),
-        }
+        Ok(response)
     }
 
     /// Executes a command if this node is the active controller, without waiting for the shards, as

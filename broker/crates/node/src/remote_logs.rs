@@ -11,6 +11,7 @@ use corelog_metadata::command::{Command, RemoteLogStep};
 use corelog_runtime::{sleep, timeout};
 use corelog_tiering::{LeaseKeeper, RemoteLogKeeper, RemoteStore, SnapshotWriter};
 use futures_util::future::{LocalBoxFuture, join4};
+use futures_util::{FutureExt, TryFutureExt};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -32,13 +33,21 @@ pub fn keep_remote_logs(
 }
 
 async fn keep_lease(controller: &Controller, store: &RemoteStore) {
-    controller.until(|image| store.supports_lease(image)).await;
-    // An empty command returns once this node has all records from before its start.
-    let empty = || Command::RecordRemoteLogs { steps: Vec::new() };
-    while controller.execute(empty()).await.is_err() {
+    let catch_up = || {
+        let latest = controller.latest_image();
+        latest.map_err(|error| error.to_string()).boxed_local()
+    };
+    controller
+        .until(|image| store.supports_lease(image) || store.is_below_lease_level(image))
+        .await;
+    while !store.supports_lease(&controller.image()) {
+        let pause = LeaseKeeper::check_level(store, &catch_up).await;
+        let _ = timeout(pause, controller.until(|image| store.supports_lease(image))).await;
+    }
+    while catch_up().await.is_err() {
         sleep(RETRY_PAUSE).await;
     }
-    let mut keeper = LeaseKeeper::new(store, &controller.image());
+    let mut keeper = LeaseKeeper::new(store, &controller.image(), &catch_up);
     let record = async |lease| record_lease(controller, lease).await;
     loop {
         let image = controller.image();

@@ -63,6 +63,11 @@ pub(crate) enum Failure {
     )]
     LeaseUnrecorded(String),
     #[error(
+        "this node cannot check the object store's lease (which cluster may write there) until it \
+         has caught up with the controller: {0}"
+    )]
+    LeaseUnchecked(String),
+    #[error(
         "deletions in the object store are delayed, in case this cluster is a copy of one that \
          still needs the objects"
     )]

@@ -44,6 +44,11 @@ impl RemoteStore {
         self.supports_lease(image) && SnapshotWriter::is_needed(image)
     }
 
+    /// Whether only its feature level keeps the cluster from needing a lease.
+    pub fn is_below_lease_level(&self, image: &MetadataImage) -> bool {
+        self.may_be_shared && !self.supports_lease(image) && SnapshotWriter::is_needed(image)
+    }
+
     /// The handle for one put or copy, if the cluster holds the lease and the store has passed this
     /// node's probe. After a start or a failover it waits for the controller.
     pub(crate) async fn writable(&self, image: &MetadataImage) -> Result<&ObjectStore, Failure> {
@@ -65,7 +70,7 @@ impl RemoteStore {
         }
         if self.needs_lease(image) {
             Box::pin(self.await_lease(image)).await?;
-        } else if self.may_be_shared && SnapshotWriter::is_needed(image) {
+        } else if self.is_below_lease_level(image) {
             Box::pin(self.check_no_lease(image)).await?;
         }
         Ok(objects)
@@ -92,11 +97,12 @@ impl RemoteStore {
         self.limits.interval.min(self.limits.lease_interval)
     }
 
-    /// Below the lease's level, a lease proves that the metadata is older than the store.
+    /// Below the lease's level, a lease proves that `image` is older than the store. The keeper
+    /// finds out whether the cluster's metadata is too.
     async fn check_no_lease(&self, image: &MetadataImage) -> Result<(), Failure> {
         match self.stored_content(image).await {
             Ok(Content::Missing | Content::Damaged) => Ok(()),
-            Ok(Content::Intact(_)) => Err(Failure::LeaseAboveLevel),
+            Ok(Content::Intact(_)) => Box::pin(self.await_lease(image)).await,
             // Keys need no rights on the lease before the upgrade is finalized.
             Err(Failure::Store(error)) if error.kind() == ErrorKind::Denied => Ok(()),
             Err(failure) => Err(failure),

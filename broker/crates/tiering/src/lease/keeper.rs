@@ -9,11 +9,11 @@ use corelog_remote::LeaseFile;
 use corelog_runtime::{now, random_u64, sleep};
 use futures_util::future::LocalBoxFuture;
 
-use super::WATCHED_INTERVALS;
 use super::access::LeaseTrouble;
 use super::hold::Conflicts;
 use super::stored::{Content, Stored};
 use super::takeover::{StoredEpochs, delete_backups};
+use super::{CatchUp, WATCHED_INTERVALS};
 use crate::RemoteStore;
 use crate::failure::Failure;
 use crate::store::lock;
@@ -27,6 +27,7 @@ const WATCHES_UNTIL_UNRENEWED: u32 = 10;
 /// A node's part in the lease. Each call returns the pause that must pass before the next.
 pub struct LeaseKeeper<'a> {
     store: &'a RemoteStore,
+    catch_up: CatchUp<'a>,
     /// What this process has drawn as the controller.
     holder: Option<u64>,
     /// The last content, and for how long the store has shown it. An outage does not count.
@@ -53,9 +54,10 @@ enum Origin {
 
 impl<'a> LeaseKeeper<'a> {
     /// `image` must have all that was committed before this process started.
-    pub fn new(store: &'a RemoteStore, image: &MetadataImage) -> Self {
+    pub fn new(store: &'a RemoteStore, image: &MetadataImage, catch_up: CatchUp<'a>) -> Self {
         Self {
             store,
+            catch_up,
             holder: None,
             watched: None,
             last_file: None,
@@ -64,6 +66,27 @@ impl<'a> LeaseKeeper<'a> {
             followed_revision: image.remote.lease().revision,
             has_failed: false,
         }
+    }
+
+    /// One step of any node below the lease's feature level. If a writer has found a lease, either
+    /// the upgrade has just been finalized, or the cluster was started from a backup.
+    pub fn check_level(
+        store: &'a RemoteStore,
+        catch_up: CatchUp<'a>,
+    ) -> LocalBoxFuture<'a, Duration> {
+        Box::pin(async move {
+            let has_found_lease = matches!(lock(&store.lease).seen, Some((Content::Intact(_), _)));
+            let is_from_backup = has_found_lease
+                && (catch_up().await).is_ok_and(|latest| store.is_below_lease_level(&latest));
+            let mut access = lock(&store.lease);
+            let before = access.trouble.take();
+            access.trouble = is_from_backup.then(|| LeaseTrouble {
+                began: before.map_or_else(now, |it| it.began),
+                message: Failure::LeaseAboveLevel.to_string(),
+                is_lost: false,
+            });
+            store.limits.lease_interval / POLLS_PER_INTERVAL
+        })
     }
 
     /// One step of the active controller. `record` succeeds only if the metadata has its argument.
@@ -100,18 +123,13 @@ impl<'a> LeaseKeeper<'a> {
     /// while it may not write.
     pub fn follow<'b>(&'b mut self, image: &'b MetadataImage) -> LocalBoxFuture<'b, Duration> {
         Box::pin(async move {
-            let lease = image.remote.lease();
             (self.holder, self.watched) = (None, None);
             self.conflicts = Conflicts::new(self.store);
             self.stored_epochs = StoredEpochs::default();
-            if lease.revision > self.followed_revision {
-                self.followed_revision = lease.revision;
-                lock(&self.store.lease).confirmed_holder = lease.confirmed_holder;
-            }
+            self.learn_holder(image.remote.lease());
             let mut failure = None;
             if self.confirmed_holder().is_none() {
-                let stored = self.store.read_lease(image).await;
-                failure = stored.and_then(|it| self.origin(image, it.content)).err();
+                failure = self.check_stored(image).await.err();
                 if failure.is_none() && self.is_lost() {
                     return self.poll_interval();
                 }
@@ -130,6 +148,27 @@ impl<'a> LeaseKeeper<'a> {
         self.report(None);
     }
 
+    fn learn_holder(&mut self, lease: &StoreLease) {
+        if lease.revision > self.followed_revision {
+            self.followed_revision = lease.revision;
+            lock(&self.store.lease).confirmed_holder = lease.confirmed_holder;
+        }
+    }
+
+    async fn check_stored(&mut self, image: &MetadataImage) -> Result<(), Failure> {
+        let stored = self.store.read_lease(image).await?;
+        match self.origin(image, stored.content) {
+            Err(lost) if !self.is_stale(image).await? => Err(lost),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether the cluster has recorded a change of the lease that `image` lacks.
+    async fn is_stale(&self, image: &MetadataImage) -> Result<bool, Failure> {
+        let latest = (self.catch_up)().await.map_err(Failure::LeaseUnchecked)?;
+        Ok(latest.remote.lease().revision != image.remote.lease().revision)
+    }
+
     /// Returns false while it watches.
     async fn renew_if_allowed(
         &mut self,
@@ -137,7 +176,7 @@ impl<'a> LeaseKeeper<'a> {
         record: &impl AsyncFn(StoreLease) -> Result<(), String>,
     ) -> Result<bool, Failure> {
         let mut lease = image.remote.lease().clone();
-        self.followed_revision = lease.revision;
+        self.learn_holder(&lease);
         let stored = self.store.read_lease(image).await?;
         if stored.content == Content::Missing && !self.store.has_own_files(image).await? {
             return Err(Failure::NoLease);
@@ -147,6 +186,10 @@ impl<'a> LeaseKeeper<'a> {
         if matches!(origin, Err(_) | Ok(Origin::Named)) {
             lock(&self.store.lease).confirmed_holder = None;
             self.stored_epochs = StoredEpochs::default();
+            // A deposed controller finds the lease of its successor.
+            if self.is_stale(image).await? {
+                return Ok(false);
+            }
             if lease.confirmed_holder.is_some() {
                 self.record(&mut lease, None, record).await?;
             }
@@ -294,7 +337,7 @@ impl<'a> LeaseKeeper<'a> {
         Ok(())
     }
 
-    /// A single failure is not shown: a node's image may be one renewal behind the store.
+    /// A single failure is not shown, because an ordinary failover causes one.
     fn report(&mut self, failure: Option<Failure>) {
         let had_failed = std::mem::replace(&mut self.has_failed, failure.is_some());
         let mut access = lock(&self.store.lease);
@@ -303,9 +346,9 @@ impl<'a> LeaseKeeper<'a> {
             return;
         };
         let is_lost = matches!(failure, Failure::LeaseLost { .. });
-        let message = match is_lost {
-            true => failure.to_string(),
-            false => format!("the store's lease is not renewed: {failure}"),
+        let message = match failure {
+            Failure::LeaseLost { .. } | Failure::LeaseUnchecked(_) => failure.to_string(),
+            _ => format!("the store's lease is not renewed: {failure}"),
         };
         if before.as_ref().is_none_or(|it| it.is_lost != is_lost) {
             tracing::warn!("tiered storage: {message}");

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod stale_images;
+
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -18,6 +20,7 @@ use corelog_protocol::TopicId;
 use corelog_remote::ClusterPrefix;
 use corelog_runtime::sim::Simulator;
 use corelog_runtime::{Task, now, random_u64, sleep, spawn};
+use futures_util::FutureExt;
 
 use super::LeaseKeeper;
 use super::stored::lease_key;
@@ -59,11 +62,20 @@ impl Metadata {
     }
 }
 
+/// How far a node is behind the metadata.
+#[derive(Default)]
+struct Lag {
+    /// The image with which each step begins, if not the latest.
+    image: RefCell<Option<MetadataImage>>,
+    is_cut_off: Cell<bool>,
+}
+
 /// A process, which crashes when this is dropped.
 struct Node {
     metadata: Metadata,
     store: Rc<RemoteStore>,
     is_active: Rc<Cell<bool>>,
+    lag: Rc<Lag>,
     _task: Task<()>,
 }
 
@@ -81,15 +93,18 @@ impl Node {
             limits,
         ));
         let (metadata, is_active) = (metadata.clone(), Rc::new(Cell::new(is_active)));
+        let lag = Rc::default();
         Self {
             _task: spawn(keep(
                 Rc::clone(&store),
                 metadata.clone(),
                 Rc::clone(&is_active),
+                Rc::clone(&lag),
             )),
             metadata,
             store,
             is_active,
+            lag,
         }
     }
 
@@ -121,21 +136,35 @@ impl Node {
     }
 }
 
-async fn keep(store: Rc<RemoteStore>, metadata: Metadata, is_active: Rc<Cell<bool>>) {
+async fn keep(store: Rc<RemoteStore>, metadata: Metadata, is_active: Rc<Cell<bool>>, lag: Rc<Lag>) {
     let record = async |lease: StoreLease| {
         pause(20).await;
-        if !is_active.get() || lease.revision != metadata.image().remote.lease().revision + 1 {
+        if !is_active.get()
+            || lag.is_cut_off.get()
+            || lease.revision != metadata.image().remote.lease().revision + 1
+        {
             return Err("deposed".to_owned());
         }
         metadata.apply(RemoteRecord::Lease(lease).into());
         pause(20).await;
         Ok(())
     };
-    let mut keeper = LeaseKeeper::new(&store, &metadata.image());
+    let catch_up = || {
+        let latest = pause(20).map(|()| match lag.is_cut_off.get() {
+            true => Err("no controller".to_owned()),
+            false => Ok(Arc::new(metadata.image())),
+        });
+        latest.boxed_local()
+    };
+    let image = || (lag.image.borrow().clone()).unwrap_or_else(|| metadata.image());
+    while !store.supports_lease(&image()) {
+        sleep(LeaseKeeper::check_level(&store, &catch_up).await).await;
+    }
+    let mut keeper = LeaseKeeper::new(&store, &image(), &catch_up);
     loop {
         let pause = match is_active.get() {
-            true => keeper.keep(&metadata.image(), &record).await,
-            false => keeper.follow(&metadata.image()).await,
+            true => keeper.keep(&image(), &record).await,
+            false => keeper.follow(&image()).await,
         };
         sleep(pause).await;
     }
@@ -336,7 +365,9 @@ fn below_the_level_a_cluster_writes_unless_the_store_has_a_lease() {
     simulate(async |bucket, _production| {
         let backup = Metadata::new();
         backup.0.borrow_mut().feature_level = STORE_LEASE_LEVEL - 1;
-        assert!(!Node::start_as(&bucket, &backup, false).may_write().await);
+        let copy = Node::start_as(&bucket, &backup, false);
+        assert!(!copy.may_write().await);
+        assert!(copy.store.trouble().unwrap().0.contains("from a backup"));
         assert!(
             Node::start_as(&SimulatedStore::new(0), &backup, false)
                 .may_write()
