@@ -10,7 +10,7 @@ mod slot;
 
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use corelog_protocol::native::{ApiVersionsRequest, MetadataRequest, TopicSelector};
@@ -54,6 +54,8 @@ pub(crate) struct Cluster {
     topics: Mutex<BTreeSet<Arc<str>>>,
     /// The connection for metadata and admin requests, to any broker. It carries no records.
     control: ConnectionSlot,
+    /// With `prefer.bootstrap.address`, the broker that answered the bootstrap, and at which address.
+    preferred_address: OnceLock<(BrokerId, String)>,
     nodes: Mutex<HashMap<Node, Arc<ConnectionSlot>>>,
     stalls: StallReporter,
 }
@@ -68,6 +70,7 @@ impl Cluster {
             let start = Instant::now();
             let cluster = Arc::new(Self {
                 control: ConnectionSlot::new(settings.reconnect_backoff),
+                preferred_address: OnceLock::new(),
                 settings,
                 image: RwLock::new(Arc::new(ClusterImage::default())),
                 refreshing: tokio::sync::Mutex::new(0),
@@ -78,7 +81,7 @@ impl Cluster {
             let mut backoff = Backoff::new(cluster.settings.retry_backoff);
             loop {
                 let last = match cluster.refresh(0).await {
-                    Ok(_) => return Ok(cluster),
+                    Ok(_) => break,
                     Err(error) => error,
                 };
                 let wait = backoff.next_wait();
@@ -91,6 +94,13 @@ impl Cluster {
                 }
                 tokio::time::sleep(wait).await;
             }
+            if cluster.settings.prefers_bootstrap_address
+                && let Some(control) = cluster.control.current().await
+            {
+                let reached = || (control.broker(), control.address().to_owned());
+                cluster.preferred_address.get_or_init(reached);
+            }
+            Ok(cluster)
         })
     }
 
@@ -202,8 +212,11 @@ impl Cluster {
                 .ok_or(ConnectionError::UnknownBroker {
                     broker: node.broker,
                 })?;
-            let dial = Dial {
-                address: address_of(&broker.host, broker.port),
+            let advertised = address_of(&broker.host, broker.port);
+            let preferred = (self.preferred_address.get())
+                .filter(|(id, address)| *id == node.broker && *address != advertised);
+            let dial = |address| Dial {
+                address,
                 cluster_id: image.known_cluster_id(),
                 broker: Some(node.broker),
                 shard: Some(node.shard),
@@ -214,7 +227,11 @@ impl Cluster {
                     Arc::new(ConnectionSlot::new(self.settings.reconnect_backoff))
                 }))
             };
-            slot.get(&[dial], &self.settings, &self.stalls).await
+            let dials: &[Dial] = match preferred {
+                Some((_, address)) => &[dial(address.clone()), dial(advertised)],
+                None => &[dial(advertised)],
+            };
+            slot.get(dials, &self.settings, &self.stalls).await
         })
     }
 

@@ -48,6 +48,7 @@ use security::TokenProvider;
 /// | setting | default | meaning |
 /// |---|---|---|
 /// | `bootstrap.servers` | required | comma-separated `host:port` list; use the broker's native port (`listen`), not its Kafka port |
+/// | `prefer.bootstrap.address` | `false` | connects to the broker that answered the bootstrap at that address first, and only then at the one it advertises |
 /// | `client.id` | `corelog` | identifies the application to the broker |
 /// | `request.timeout.ms` | 30000 | response timeout of one request |
 /// | `retry.backoff.ms`, `retry.backoff.max.ms` | 100, 1000 | initial and maximum backoff before a retry |

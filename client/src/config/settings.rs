@@ -65,6 +65,7 @@ pub(crate) struct BackoffSettings {
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectionSettings {
     pub(crate) bootstrap_servers: Vec<String>,
+    pub(crate) prefers_bootstrap_address: bool,
     pub(crate) client_id: String,
     /// `client.rack`, of a consumer.
     pub(crate) rack: Option<String>,
@@ -95,6 +96,11 @@ impl ConnectionSettings {
             read_backoff(keys, "reconnect.backoff.ms", 50, "reconnect.backoff.max.ms")?;
         Ok(Self {
             bootstrap_servers,
+            prefers_bootstrap_address: keys.choice(
+                "prefer.bootstrap.address",
+                false,
+                &[("true", true), ("false", false)],
+            )?,
             client_id: keys.text("client.id").unwrap_or("corelog").to_owned(),
             rack: None,
             request_timeout: keys.millis("request.timeout.ms", 30_000, 1..=MAX_MS)?,

@@ -3,6 +3,8 @@
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
+use corelog_harness::{broker_binary, unused_address};
+
 use super::Cluster;
 use crate::harness::{Running, corelog};
 
@@ -53,6 +55,45 @@ fn the_scripts_work_through_a_kafka_listener_with_tls_and_a_login() {
     let described = run("kafka-consumer-groups --group g --describe");
     let cells = Vec::from_iter(described.split_whitespace()).join(" ");
     assert!(cells.ends_with("g orders 0 0 2 2 - - -"), "{described}");
+}
+
+#[test]
+fn the_scripts_need_not_resolve_the_host_that_is_advertised_to_other_brokers() {
+    // This label is too long for DNS, so it fails without a query.
+    let unresolvable = "x".repeat(64);
+    let (dir, inside, outside) = (
+        tempfile::tempdir().unwrap(),
+        unused_address(),
+        unused_address(),
+    );
+    // The harness would set `listen`, which compose files leave to follow Kafka's settings.
+    let mut broker = Command::new(broker_binary());
+    broker.arg("--data-dir").arg(dir.path());
+    broker.stderr(Stdio::piped());
+    broker.args([
+        "--cores=1",
+        "--http-listen=127.0.0.1:0",
+        "--set=journal.file.bytes=4MiB",
+        "--set=offsets.topic.num.partitions=1",
+        &format!("--set=listeners=INSIDE://{inside},OUTSIDE://{outside}"),
+        &format!("--set=advertised.listeners=INSIDE://{unresolvable}:9092,OUTSIDE://{outside}"),
+    ]);
+    let mut broker = Running::start(broker);
+    broker.next_line();
+
+    let start = |line| Running::start(script(&format!("{line} --bootstrap-server {outside}")));
+    start("kafka-topics --create --topic t --partitions 1").finish();
+    let mut producer =
+        start("kafka-console-producer --topic t --command-property delivery.timeout.ms=40000");
+    producer.feed(b"a\n");
+    producer.finish();
+    let consume = "kafka-console-consumer --topic t --group g --from-beginning --max-messages 1";
+    assert_eq!(start(consume).finish(), ["a"]);
+    let described = start("kafka-consumer-groups --group g --describe")
+        .finish()
+        .join(" ");
+    let cells = Vec::from_iter(described.split_whitespace()).join(" ");
+    assert!(cells.ends_with("g t 0 1 1 0 - - -"), "{described}");
 }
 
 #[test]

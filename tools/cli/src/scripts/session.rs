@@ -211,6 +211,9 @@ impl Session {
             format!("{host}:{NATIVE_PORT}")
         });
         let config = self.config.clone().set(SERVERS, &native);
+        // The native port advertises a host for other brokers, such as the one in
+        // `controller.quorum.voters`. Kafka's tools work without resolving that.
+        let config = config.set("prefer.bootstrap.address", true);
         let admin = Admin::new(&admin_config(&config)).await.with_context(|| {
             format!(
                 "this script also needs the broker's native port {native}, which has the security \
