@@ -6,11 +6,10 @@ Each load is a new group that processes the backlog of one partition. The first 
 
 import argparse
 import os
-import sys
 import tempfile
 from pathlib import Path
 
-from launcher import START, Command, Failed, end_by_signals, run
+from launcher import START, Command, run, run_main
 from markdown_tables import spread, table
 from peers import CLIENT_CORE, PEERS, ROOT, Broker, corelog, serving
 
@@ -58,8 +57,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    end_by_signals()
-    try:
-        main()
-    except Failed as why:
-        sys.exit(str(why))
+    run_main(main)

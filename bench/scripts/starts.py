@@ -18,7 +18,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from launcher import Failed, StandaloneBroker, end_by_signals
+from launcher import StandaloneBroker, run_main
 
 STEPS = ["create", "start after kill -9", "stop", "start after a stop", "idle stop"]
 # Average records per partition. They are keyed, so that almost every partition gets some.
@@ -92,8 +92,4 @@ def main():
 
 
 if __name__ == "__main__":
-    end_by_signals()
-    try:
-        main()
-    except Failed as why:
-        sys.exit(str(why))
+    run_main(main)

@@ -281,5 +281,14 @@ def end_by_signals() -> None:
         signal.signal(one, lambda *_: sys.exit("ended by a signal"))
 
 
+def run_main(main: Callable[[], None]) -> None:
+    """Runs a script that cleans up after a signal, and prints a failure without a traceback."""
+    end_by_signals()
+    try:
+        main()
+    except Failed as why:
+        sys.exit(str(why))
+
+
 def last_line(text: str) -> str:
     return (text.strip() or "it failed without a word").splitlines()[-1]
