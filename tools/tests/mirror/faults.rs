@@ -1,7 +1,7 @@
 //! Whatever happens to the source, a mirror keeps its records, and the other mirrors continue.
 
 use std::fs;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use corelog_client::{Admin, ClientConfig, NewTopic};
 use corelog_harness::{Cluster, holds_in_time, until};
@@ -230,7 +230,9 @@ fn a_promotion_waits_for_records_that_only_the_sources_leader_has() {
     });
     let at_source = |line: &str, input: &str| {
         let line = format!("{line} -b {}", leader.native());
-        let mut running = Running::start(corelog(&Vec::from_iter(line.split(' '))));
+        let mut command = corelog(&Vec::from_iter(line.split_whitespace()));
+        command.stderr(Stdio::piped());
+        let mut running = Running::start(command);
         running.feed(input.as_bytes());
         running.finish();
     };

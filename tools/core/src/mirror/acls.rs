@@ -10,6 +10,7 @@ use corelog_client::Admin;
 use corelog_client::security::{Acl, AclFilter, AclMode, PatternType, Permission, ResourceType};
 use corelog_collections::DynSort;
 use corelog_security::SecurityChange;
+use futures_util::future::LocalBoxFuture;
 
 use super::arguments::Security;
 use super::problem::Problem;
@@ -21,13 +22,13 @@ use super::state_topic::StateTopic;
 const ACLS_PER_REQUEST: usize = 200;
 
 /// The ACLs of both clusters.
-pub(super) struct Acls {
+pub struct Acls {
     source: HashSet<Acl>,
     target: HashSet<Acl>,
     /// Why the target would protect the topics less than the source does.
-    pub(super) weakness: Option<Problem>,
+    pub weakness: Option<Problem>,
     /// The target's `allow.everyone.if.no.acl.found`. Kafka does not reveal its own.
-    pub(super) allows_without_acl: bool,
+    pub allows_without_acl: bool,
 }
 
 #[derive(Default)]
@@ -40,7 +41,7 @@ struct Plan {
     origins: Vec<(Acl, Option<AclOrigin>)>,
 }
 
-pub(super) fn not_copied(error: &anyhow::Error) -> Problem {
+pub fn not_copied(error: &anyhow::Error) -> Problem {
     Problem::new(
         format!("the ACLs cannot be copied: {error:#}"),
         "correct that, or create the ACLs yourself and give --security none",
@@ -49,43 +50,45 @@ pub(super) fn not_copied(error: &anyhow::Error) -> Problem {
 
 impl Acls {
     /// `None` if there is nothing to copy.
-    pub(super) async fn list(
-        source: &Source,
-        admin: &Admin,
+    pub fn list<'a>(
+        source: &'a Source,
+        admin: &'a Admin,
         security: Security,
-    ) -> anyhow::Result<Option<Self>> {
-        if security == Security::None {
-            return Ok(None);
-        }
-        let Some(listed) = source.acls().await? else {
-            return Ok(None);
-        };
-        let target = admin.describe_acls(&AclFilter::default()).await?;
-        let mut weakness = (target.mode != AclMode::Enforce).then(|| {
+    ) -> LocalBoxFuture<'a, anyhow::Result<Option<Self>>> {
+        Box::pin(async move {
+            if security == Security::None {
+                return Ok(None);
+            }
+            let Some(listed) = source.acls().await? else {
+                return Ok(None);
+            };
+            let target = admin.describe_acls(&AclFilter::default()).await?;
+            let mut weakness = (target.mode != AclMode::Enforce).then(|| {
             Problem::new(
                 "the source uses ACLs, and this cluster does not enforce them".to_owned(),
                 "run `corelog acl mode enforce`, or give --security partial to serve the topics \
                  unprotected",
             )
         });
-        let mut source = HashSet::new();
-        for acl in listed {
-            match SecurityChange::CreateAcl(acl.clone()).validate() {
-                Ok(()) => drop(source.insert(acl)),
-                Err(error) => {
-                    weakness.get_or_insert(Problem::new(
+            let mut source = HashSet::new();
+            for acl in listed {
+                match SecurityChange::CreateAcl(acl.clone()).validate() {
+                    Ok(()) => drop(source.insert(acl)),
+                    Err(error) => {
+                        weakness.get_or_insert(Problem::new(
                         format!("the ACL \"{acl}\" cannot be stored: {}", error.message),
                         "add another in its place with `corelog acl add`, then give --security partial",
                     ));
+                    }
                 }
             }
-        }
-        Ok(Some(Self {
-            source,
-            target: target.acls.into_iter().collect(),
-            weakness,
-            allows_without_acl: target.allow_if_no_acl,
-        }))
+            Ok(Some(Self {
+                source,
+                target: target.acls.into_iter().collect(),
+                weakness,
+                allows_without_acl: target.allow_if_no_acl,
+            }))
+        })
     }
 
     /// Returns a line for each kind of change.

@@ -1,11 +1,11 @@
-//! The arguments of `corelog mirror`.
+//! The arguments of `corelog mirror run`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, ValueEnum};
 use regex::Regex;
 
 use super::settings::target_setting;
@@ -15,36 +15,10 @@ use crate::args::Setting;
 use crate::duration::duration;
 use crate::rate_limiter::byte_rate;
 
-#[derive(Debug, Subcommand)]
-pub enum MirrorCommand {
-    /// Copy a running cluster's topics, settings, group offsets and ACLs, until Ctrl-C.
-    ///
-    /// Each record keeps its offset. The copies are read-only until they are promoted. The source
-    /// is never changed. After a restart, copying continues where it ended.
-    Run(RunArguments),
-    /// Show each mirror's lag, the time left, and problems.
-    ///
-    /// Exits with 1 if there is a problem. Needs no source.
-    Status {
-        /// The topics [default: all].
-        #[arg(value_name = "TOPIC", value_delimiter = ',')]
-        topics: Vec<String>,
-    },
-    /// Make mirrors writable once they have all records. Stop the topics' producers first.
-    ///
-    /// Waits until the source gets no more records, no transaction is open there, and `mirror run`
-    /// has copied everything. Then copies the groups' offsets once more. It can be repeated.
-    Promote(PromoteArguments),
-    /// Make mirrors writable at once, without the source. They never get the records that they lack.
-    ///
-    /// Aborts the transactions that are open in the mirrors. It can be repeated.
-    Failover(FailoverArguments),
-}
-
 #[derive(Debug, Args)]
 pub struct RunArguments {
     #[command(flatten)]
-    pub(super) source: SourceArguments,
+    pub source: SourceArguments,
     /// Copy the topics whose names contain a match, as in '^orders$'. May be repeated [default: all].
     ///
     /// A name that begins with `__` needs a pattern that contains `__`.
@@ -58,10 +32,10 @@ pub struct RunArguments {
     pub(super) rate: Option<u64>,
     /// What happens to the source's ACLs.
     #[arg(long, value_enum, default_value_t = Security::All)]
-    pub(super) security: Security,
+    pub security: Security,
     /// Replicas per partition of new mirrors [default: the broker's `default.replication.factor`].
     #[arg(long, value_parser = clap::value_parser!(i16).range(1..))]
-    pub(super) replication_factor: Option<i16>,
+    pub replication_factor: Option<i16>,
     /// A setting of replication, flushing or tiering for new mirrors, for example
     /// `remote.storage.enable=true`. May be repeated. All other settings follow the source.
     #[arg(long = "config", value_name = "NAME=VALUE", value_parser = target_setting)]
@@ -82,7 +56,7 @@ pub struct RunArguments {
 }
 
 impl RunArguments {
-    pub(super) fn selects(&self, topic: &str) -> bool {
+    pub fn selects(&self, topic: &str) -> bool {
         let is_reserved = topic.starts_with("__");
         let includes =
             |it: &Regex| it.is_match(topic) && (!is_reserved || it.as_str().contains("__"));
@@ -95,7 +69,7 @@ impl RunArguments {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
-pub(super) enum Security {
+pub enum Security {
     /// They are copied, and new topics wait unless all of them are enforced here.
     #[value(alias = "auto")]
     All,
@@ -112,41 +86,7 @@ fn interval(text: &str) -> Result<Duration, &'static str> {
 }
 
 #[derive(Debug, Args)]
-pub struct PromoteArguments {
-    #[command(flatten)]
-    pub(super) chosen: ChosenMirrors,
-    #[command(flatten)]
-    pub(super) source: SourceArguments,
-    /// How long to wait. After this time the command says why, and promotes nothing.
-    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "60s")]
-    pub(super) timeout: Duration,
-    /// How long the topics must have had no new record at the source.
-    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "5s")]
-    pub(super) idle: Duration,
-}
-
-#[derive(Debug, Args)]
-pub struct FailoverArguments {
-    #[command(flatten)]
-    pub(super) chosen: ChosenMirrors,
-    /// Do not ask for confirmation.
-    #[arg(long)]
-    pub(super) yes: bool,
-}
-
-#[derive(Debug, Args)]
-#[group(required = true, multiple = false)]
-pub(super) struct ChosenMirrors {
-    /// The topics' names.
-    #[arg(value_name = "TOPIC", value_delimiter = ',')]
-    pub(super) topics: Vec<String>,
-    /// All mirrors.
-    #[arg(long)]
-    all: bool,
-}
-
-#[derive(Debug, Args)]
-pub(super) struct SourceArguments {
+pub struct SourceArguments {
     /// The source's bootstrap servers, separated by commas: Kafka's, or Corelog's Kafka ports.
     #[arg(long, value_name = "HOST:PORT")]
     source: String,
@@ -156,11 +96,11 @@ pub(super) struct SourceArguments {
     source_config: Option<PathBuf>,
     /// Do not copy the offsets of the groups whose names contain a match. May be repeated.
     #[arg(long = "exclude-group", value_name = "REGEX")]
-    pub(super) excluded_groups: Vec<Regex>,
+    pub excluded_groups: Vec<Regex>,
 }
 
 impl SourceArguments {
-    pub(super) fn open(&self) -> anyhow::Result<Source> {
+    pub fn open(&self) -> anyhow::Result<Source> {
         Source::new(&self.source, self.source_config.as_deref())
             .context("--source or --source-config is wrong")
     }

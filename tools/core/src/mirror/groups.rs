@@ -25,23 +25,23 @@ const CONCURRENT_GROUPS: usize = 8;
 const CONCURRENT_OFFSETS: usize = 4000;
 
 type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
-pub(super) type GroupsByTopic = HashMap<Arc<str>, Vec<String>>;
+pub type GroupsByTopic = HashMap<Arc<str>, Vec<String>>;
 
-pub(super) struct GroupCopy<'a> {
-    pub(super) source: &'a Source,
-    pub(super) admin: &'a Admin,
+pub struct GroupCopy<'a> {
+    pub source: &'a Source,
+    pub admin: &'a Admin,
     /// The mirrors by name, with the end of each partition's copied records, where that is known.
-    pub(super) mirrors: HashMap<Arc<str>, (Mirror, Vec<Option<Offset>>)>,
-    pub(super) excluded: &'a [Regex],
-    pub(super) require_stable: bool,
+    pub mirrors: HashMap<Arc<str>, (Mirror, Vec<Option<Offset>>)>,
+    pub excluded: &'a [Regex],
+    pub require_stable: bool,
 }
 
 #[derive(Default)]
-pub(super) struct CopiedGroups {
-    pub(super) moved: GroupsByTopic,
+pub struct CopiedGroups {
+    pub moved: GroupsByTopic,
     /// The mirrors in which each group has offsets at the source.
-    pub(super) topics: HashMap<String, Vec<Arc<str>>>,
-    pub(super) failed: Vec<(SourceGroup, anyhow::Error)>,
+    pub topics: HashMap<String, Vec<Arc<str>>>,
+    pub failed: Vec<(SourceGroup, anyhow::Error)>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -54,7 +54,7 @@ enum Decision {
 }
 
 impl GroupCopy<'_> {
-    pub(super) fn run(&self, mut groups: Vec<SourceGroup>) -> LocalBoxFuture<'_, CopiedGroups> {
+    pub fn run(&self, mut groups: Vec<SourceGroup>) -> LocalBoxFuture<'_, CopiedGroups> {
         groups.retain(|it| self.includes(&it.id));
         Box::pin(async move {
             let budget = &Semaphore::new(CONCURRENT_OFFSETS);
@@ -87,7 +87,7 @@ impl GroupCopy<'_> {
     }
 
     /// Copies all groups of the source. Returns those that have moved, and the first error.
-    pub(super) async fn run_for_all(&self) -> (GroupsByTopic, Option<String>) {
+    pub async fn run_for_all(&self) -> (GroupsByTopic, Option<String>) {
         let listed = self.source.groups().await;
         let copied = self.run(listed.groups).await;
         let error = match listed.error {
@@ -103,7 +103,7 @@ impl GroupCopy<'_> {
 
     /// The groups with copied offsets that the source no longer has, by topic. They are not
     /// deleted, because the source also omits what its user may not see.
-    pub(super) async fn stale(
+    pub async fn stale(
         &self,
         at_source: &HashMap<String, Vec<Arc<str>>>,
     ) -> anyhow::Result<GroupsByTopic> {

@@ -1,22 +1,20 @@
-//! `corelog mirror`: copies another cluster's topics at their offsets, and makes the copies writable.
+//! `corelog mirror`: copies another cluster's topics at their offsets.
 //!
 //! The *source* is Kafka, or Corelog's Kafka port, and is only read. The *target* is the cluster of
 //! `--brokers`. The *copier* is the process of `mirror run`. It keeps no files: it continues at the
 //! mirrors' ends, and the rest of its state is a topic of the target, which the other commands read.
+//! Those commands, and the check before copying, run only once, and are in `corelog-cli`.
 
-mod acls;
+pub mod acls;
 pub mod arguments;
 pub mod copier;
-pub mod cut_over;
-mod groups;
-mod offsets;
-mod preflight;
-mod problem;
-mod settings;
-mod source;
-mod state;
+pub mod groups;
+pub mod offsets;
+pub mod problem;
+pub mod settings;
+pub mod source;
+pub mod state;
 mod state_topic;
-pub mod status;
 pub mod watch;
 
 use corelog_client::{Mirror, PartitionIndex, TopicPartition};
@@ -24,19 +22,19 @@ use corelog_client::{Mirror, PartitionIndex, TopicPartition};
 pub(crate) use state_topic::STATE_TOPIC;
 
 /// Milliseconds since 1970.
-type Millis = i64;
+pub type Millis = i64;
 
 fn now() -> Millis {
     corelog_client::Timestamp::now().get()
 }
 
-fn partitions_of(mirror: &Mirror) -> impl Iterator<Item = TopicPartition> + use<> {
+pub fn partitions_of(mirror: &Mirror) -> impl Iterator<Item = TopicPartition> + use<> {
     let name = std::sync::Arc::<str>::from(mirror.name.as_str());
     (0..mirror.partitions).map(move |it| TopicPartition::new(name.clone(), PartitionIndex::new(it)))
 }
 
 /// For example `a, b, c and 7 more`.
-fn some_of(names: &[impl AsRef<str>]) -> String {
+pub fn some_of(names: &[impl AsRef<str>]) -> String {
     let shown = Vec::from_iter(names.iter().take(3).map(AsRef::as_ref));
     match names.len() - shown.len() {
         0 => shown.join(", "),

@@ -16,13 +16,13 @@ use super::source::topics::OffsetSpec;
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Has an entry for each partition that was asked for.
-pub(super) type Offsets = HashMap<TopicPartition, Result<Offset, String>>;
+pub type Offsets = HashMap<TopicPartition, Result<Offset, String>>;
 
 /// The source's topics by name.
-pub(super) struct SourceTopics(pub(super) HashMap<Arc<str>, SourceTopic>);
+pub struct SourceTopics(pub HashMap<Arc<str>, SourceTopic>);
 
 impl SourceTopics {
-    pub(super) fn new(metadata: SourceMetadata) -> Self {
+    pub fn new(metadata: SourceMetadata) -> Self {
         Self(
             metadata
                 .topics
@@ -43,7 +43,7 @@ impl SourceTopics {
             .get(partition.partition.get() as usize)
     }
 
-    pub(super) fn offsets<'a>(
+    pub fn offsets<'a>(
         &self,
         source: &'a Source,
         partitions: &[TopicPartition],
@@ -89,7 +89,7 @@ impl SourceTopics {
 }
 
 /// Where the copied and committed records of each partition end.
-pub(super) fn copied_ends<'a>(admin: &'a Admin, mirrors: &[Mirror]) -> LocalBoxFuture<'a, Offsets> {
+pub fn copied_ends<'a>(admin: &'a Admin, mirrors: &[Mirror]) -> LocalBoxFuture<'a, Offsets> {
     let (mut read_only, mut promoted) = (Vec::new(), Vec::new());
     for mirror in mirrors {
         match mirror.promoted_epoch {
@@ -111,7 +111,7 @@ pub(super) fn copied_ends<'a>(admin: &'a Admin, mirrors: &[Mirror]) -> LocalBoxF
 }
 
 /// The offsets of all of a mirror's partitions, by index.
-pub(super) fn of_mirror(offsets: &Offsets, mirror: &Mirror) -> Result<Vec<Offset>, String> {
+pub fn of_mirror(offsets: &Offsets, mirror: &Mirror) -> Result<Vec<Offset>, String> {
     partitions_of(mirror)
         .map(|it| offsets[&it].clone())
         .collect()

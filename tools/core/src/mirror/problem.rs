@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use corelog_client::{ErrorCode, Mirror, Offset, PartitionIndex};
+use corelog_client::{AdminError, ErrorCode, Mirror, Offset, PartitionIndex};
 use serde::{Deserialize, Serialize};
 
 use super::Millis;
@@ -11,11 +11,14 @@ use super::source::metadata::SourceTopic;
 const COPY_ANEW: &str = "keep the mirror's records with `corelog mirror failover`, or delete the \
     mirror to copy the topic anew";
 
+pub const UNVERIFIED: &str = "the copier's state was deleted, so it cannot tell whether the \
+    source has lost records that were copied before; if the source may have, copy the topic anew";
+
 /// Something that retries do not cure.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Problem {
-    pub(super) what: String,
-    pub(super) remedy: String,
+pub struct Problem {
+    pub what: String,
+    pub remedy: String,
 }
 
 impl Problem {
@@ -24,7 +27,7 @@ impl Problem {
         Self { what, remedy }
     }
 
-    pub(super) fn other_cluster(expected: &str, found: &str) -> Self {
+    pub fn other_cluster(expected: &str, found: &str) -> Self {
         Self::new(
             format!("its source is cluster {expected}, but cluster {found} answers"),
             "give --source an address of the mirror's source",
@@ -32,7 +35,7 @@ impl Problem {
     }
 
     /// Why `topic` is no longer what `mirror` copies.
-    pub(super) fn of_source_topic(mirror: &Mirror, topic: &SourceTopic) -> Option<Self> {
+    pub fn of_source_topic(mirror: &Mirror, topic: &SourceTopic) -> Option<Self> {
         let what = match (topic.error, topic.id) {
             (Some(ErrorCode::UnknownTopicOrPartition), _) => "the topic was deleted at the source",
             (_, Some(id)) if id != mirror.source_topic_id => {
@@ -52,7 +55,7 @@ impl fmt::Display for Problem {
 
 /// What is wrong with a partition's records. It stops the whole topic.
 #[derive(Debug, PartialEq)]
-pub(super) enum Stop {
+pub enum Stop {
     /// The mirror has records from this offset on that the source lacks.
     Diverged(Offset),
     Compacted(Offset),
@@ -62,7 +65,7 @@ pub(super) enum Stop {
 }
 
 impl Stop {
-    pub(super) fn too_large(offset: Offset, bytes: usize) -> Self {
+    pub fn too_large(offset: Offset, bytes: usize) -> Self {
         Self::TooLarge(offset, format!("it has {bytes} bytes"))
     }
 
@@ -71,7 +74,7 @@ impl Stop {
         matches!(self, Self::Diverged(_) | Self::Compacted(_))
     }
 
-    pub(super) fn problem(&self, index: PartitionIndex) -> Problem {
+    pub fn problem(&self, index: PartitionIndex) -> Problem {
         let (what, remedy) = match self {
             Self::Diverged(offset) => (
                 format!("the source lost the records of partition {index} from offset {offset} on"),
@@ -109,10 +112,10 @@ impl Stop {
 
 /// The latest error of something that is being retried.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Failure {
+pub struct Failure {
     /// When the first attempt failed.
-    pub(super) since: Millis,
-    pub(super) message: String,
+    pub since: Millis,
+    pub message: String,
 }
 
 impl Failure {
@@ -121,4 +124,26 @@ impl Failure {
         let since = failure.as_ref().map_or(now, |it| it.since);
         *failure = error.map(|message| Self { since, message });
     }
+}
+
+pub fn not_created(error: &AdminError) -> Problem {
+    const RETRIED: &str = "correct that, or leave the topic out with --exclude";
+    match error {
+        AdminError::Topic {
+            code: ErrorCode::TopicAlreadyExists,
+            ..
+        } => Problem::new(
+            "this cluster has another topic of that name".to_owned(),
+            "leave the topic out with --exclude, or delete it here if its records are not needed",
+        ),
+        AdminError::Topic { message, .. } => Problem::new(message.clone(), RETRIED),
+        other => Problem::new(other.to_string(), RETRIED),
+    }
+}
+
+pub fn describe_skipped(start: Offset, end: Offset) -> String {
+    format!(
+        "the source deleted offsets {start} to {} before they were copied",
+        end.get() - 1
+    )
 }

@@ -13,7 +13,7 @@ use super::source::topics::SourceSetting;
 use crate::args::Setting;
 
 /// The topics whose settings one request asks for.
-pub(super) const TOPICS_PER_REQUEST: usize = 200;
+pub const TOPICS_PER_REQUEST: usize = 200;
 /// The source's leader epochs must stay below the mirror's, however long it is copied.
 const EPOCH_DISTANCE: i32 = 1_000_000;
 /// A first copy, or a repair of the copier, may well take this long.
@@ -30,16 +30,16 @@ const TIMESTAMP_LIMITS: [&str; 2] = [
 
 /// The settings in effect for one topic of the source.
 #[derive(Default)]
-pub(super) struct TopicSettings {
-    pub(super) config: TopicConfig,
+pub struct TopicSettings {
+    pub config: TopicConfig,
     /// The names of the settings that are copied, and whether the topic sets them itself.
     copied: Vec<(&'static str, bool)>,
     /// What will differ from the source.
-    pub(super) notes: Vec<String>,
+    pub notes: Vec<String>,
 }
 
 impl TopicSettings {
-    pub(super) fn new(described: &[SourceSetting]) -> Self {
+    pub fn new(described: &[SourceSetting]) -> Self {
         let mut settings = Self::default();
         for it in described
             .iter()
@@ -98,7 +98,7 @@ impl TopicSettings {
             .then(|| millis.try_into().unwrap_or(Millis::MAX))
     }
 
-    pub(super) fn new_mirror(
+    pub fn new_mirror(
         &self,
         cluster_id: &str,
         topic: &SourceTopic,

@@ -4,6 +4,7 @@
 //! true whoever writes it. A mirror is named by its topic id, so a recreated one starts afresh.
 
 use std::collections::{BTreeMap, HashMap};
+use std::hash::Hash;
 
 use corelog_client::security::Acl;
 use corelog_client::{LeaderEpoch, Offset, PartitionIndex, TopicId};
@@ -17,23 +18,23 @@ use super::problem::{Failure, Problem};
 pub(super) const SILENCE_MS: Millis = 60_000;
 
 #[derive(Clone, Default)]
-pub(super) struct State {
+pub struct State {
     /// The state topic's id, and the offset up to which it was read.
     pub(super) position: (TopicId, Offset),
-    pub(super) mirrors: HashMap<TopicId, Box<MirrorState>>,
+    pub mirrors: HashMap<TopicId, Box<MirrorState>>,
     /// By the source's cluster id and the topic's name.
-    pub(super) refusals: BTreeMap<(String, String), Refusal>,
+    pub(super) refusals: HashMap<(String, String), Refusal>,
     /// The source's id of each topic that was promoted, likewise. It outlasts the mirror.
-    pub(super) promoted: BTreeMap<(String, String), TopicId>,
+    pub(super) promoted: HashMap<(String, String), TopicId>,
     /// By the source's cluster id.
     pub(super) acls: HashMap<String, HashMap<Acl, AclOrigin>>,
 }
 
 #[derive(Clone, Default)]
-pub(super) struct MirrorState {
-    pub(super) report: Option<Report>,
+pub struct MirrorState {
+    pub report: Option<Report>,
     pub(super) permanent_stop: Option<Problem>,
-    pub(super) skipped: BTreeMap<PartitionIndex, Skipped>,
+    pub skipped: HashMap<PartitionIndex, Skipped>,
     epochs: BTreeMap<(PartitionIndex, Offset), SourceEpoch>,
 }
 
@@ -52,25 +53,25 @@ pub(super) enum Key {
 /// What a copier knows of one mirror.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Report {
-    pub(super) at: Millis,
+pub struct Report {
+    pub at: Millis,
     /// When all partitions were last fetched.
-    pub(super) reached_at: Option<Millis>,
+    pub reached_at: Option<Millis>,
     /// The mirror has all that the source had at this time.
-    pub(super) caught_up_at: Millis,
+    pub caught_up_at: Millis,
     /// The sum of the source's high watermarks.
-    pub(super) source_end: Option<u64>,
+    pub source_end: Option<u64>,
     /// The offsets that the source has and the mirror lacks.
-    pub(super) lag: Option<u64>,
-    pub(super) bytes_per_second: u64,
-    pub(super) seconds_left: Option<u64>,
+    pub lag: Option<u64>,
+    pub bytes_per_second: u64,
+    pub seconds_left: Option<u64>,
     /// Where each partition ended at the promotion. Retention makes the brokers forget that.
-    pub(super) promoted_ends: Option<Vec<Offset>>,
-    pub(super) stop: Option<Problem>,
-    pub(super) failure: Option<Failure>,
+    pub promoted_ends: Option<Vec<Offset>>,
+    pub stop: Option<Problem>,
+    pub failure: Option<Failure>,
     /// Copying has continued although a lost tail of the source could not be detected.
-    pub(super) unverified: bool,
-    pub(super) moved_groups: Vec<String>,
+    pub unverified: bool,
+    pub moved_groups: Vec<String>,
 }
 
 /// The source's leader epoch of one batch, which the mirror replaces with its own.
@@ -83,9 +84,9 @@ pub(super) struct SourceEpoch {
 
 /// The latest range of offsets that the source deleted before they were copied.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Skipped {
-    pub(super) start_offset: Offset,
-    pub(super) end_offset: Offset,
+pub struct Skipped {
+    pub start_offset: Offset,
+    pub end_offset: Offset,
 }
 
 /// Why a topic of the source has no mirror.
@@ -141,17 +142,16 @@ impl State {
                 self.edit(id, &|it| put(&mut it.skipped, index, value))
             }
             Some(Key::Epoch(id, index, offset)) => {
-                self.edit(id, &|it| put(&mut it.epochs, (index, offset), value));
+                self.edit(id, &|it| {
+                    match decode(value) {
+                        Some(epoch) => it.epochs.insert((index, offset), epoch),
+                        None => it.epochs.remove(&(index, offset)),
+                    };
+                });
             }
             Some(Key::Refusal(cluster, topic)) => put(&mut self.refusals, (cluster, topic), value),
             Some(Key::Promoted(cluster, topic)) => put(&mut self.promoted, (cluster, topic), value),
-            Some(Key::Acl(cluster, acl)) => {
-                let acls = self.acls.entry(cluster).or_default();
-                match decode(value) {
-                    Some(origin) => acls.insert(acl, origin),
-                    None => acls.remove(&acl),
-                };
-            }
+            Some(Key::Acl(cluster, acl)) => put(self.acls.entry(cluster).or_default(), acl, value),
         }
     }
 
@@ -169,7 +169,7 @@ impl State {
             == Some(&source_id)
     }
 
-    pub(super) fn report(&self, id: TopicId) -> Option<&Report> {
+    pub fn report(&self, id: TopicId) -> Option<&Report> {
         self.mirrors.get(&id)?.report.as_ref()
     }
 
@@ -177,7 +177,7 @@ impl State {
         self.mirrors.get(&id)?.permanent_stop.as_ref()
     }
 
-    pub(super) fn stop(&self, id: TopicId) -> Option<&Problem> {
+    pub fn stop(&self, id: TopicId) -> Option<&Problem> {
         self.permanent_stop(id)
             .or_else(|| self.report(id)?.stop.as_ref())
     }
@@ -235,7 +235,7 @@ fn decode<T: DeserializeOwned>(json: Option<&[u8]>) -> Option<T> {
     serde_json::from_slice(json?).ok()
 }
 
-fn put<K: Ord, V: DeserializeOwned>(map: &mut BTreeMap<K, V>, key: K, value: Option<&[u8]>) {
+fn put<K: Eq + Hash, V: DeserializeOwned>(map: &mut HashMap<K, V>, key: K, value: Option<&[u8]>) {
     match decode(value) {
         Some(value) => map.insert(key, value),
         None => map.remove(&key),

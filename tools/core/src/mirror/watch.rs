@@ -21,11 +21,11 @@ const START_COPIER: &str = "check that `corelog mirror run` runs, selects the to
 
 /// The mirrors and their state at one moment.
 pub struct Snapshot {
-    pub(super) at: Millis,
-    pub(super) mirrors: Vec<Mirror>,
-    pub(super) state: State,
+    pub at: Millis,
+    pub mirrors: Vec<Mirror>,
+    pub state: State,
     /// Why `state` may be outdated.
-    pub(super) error: Option<String>,
+    pub error: Option<String>,
 }
 
 /// One problem, of one or more topics.
@@ -38,7 +38,7 @@ pub struct Finding {
 
 impl Snapshot {
     /// Reads only what the copiers have written since `previous`.
-    pub(crate) fn take<'a>(
+    pub fn take<'a>(
         admin: &'a Admin,
         previous: Option<&'a Self>,
     ) -> LocalBoxFuture<'a, Result<Self, AdminError>> {
@@ -59,7 +59,7 @@ impl Snapshot {
     }
 
     /// Keeps only these topics, unless there are none.
-    pub(super) fn narrow(&mut self, topics: &[String]) {
+    pub fn narrow(&mut self, topics: &[String]) {
         if !topics.is_empty() {
             self.mirrors.retain(|it| topics.contains(&it.name));
             self.state
@@ -69,13 +69,17 @@ impl Snapshot {
     }
 
     /// The topics of which a running copier cannot create a mirror.
-    pub(super) fn refusals(&self) -> impl Iterator<Item = (&String, &Problem)> {
+    pub fn refusals(&self) -> impl Iterator<Item = (&String, &Problem)> {
         let recent = self
             .state
             .refusals
             .iter()
             .filter(|(_, it)| self.age(it.at).is_none());
-        recent.map(|((_, topic), it)| (topic, &it.problem))
+        let mut recent = Vec::from_iter(recent);
+        recent.dyn_sort_by_key(|it| it.0);
+        recent
+            .into_iter()
+            .map(|((_, topic), it)| (topic, &it.problem))
     }
 
     /// Topics with the same problem share a finding.
@@ -109,7 +113,7 @@ impl Snapshot {
         findings
     }
 
-    pub(super) fn problem_of(&self, mirror: &Mirror) -> Option<(TroubleKind, Problem)> {
+    pub fn problem_of(&self, mirror: &Mirror) -> Option<(TroubleKind, Problem)> {
         let stalled = |what, remedy| Some((TroubleKind::MirrorStalled, Problem::new(what, remedy)));
         let report = self.state.report(mirror.id);
         if mirror.promoted_epoch.is_some() {

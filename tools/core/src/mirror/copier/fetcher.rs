@@ -14,9 +14,9 @@ use super::partition::{Append, Fault, FetchContext, Partition};
 use super::topic::Topic;
 use super::{Copier, print_event};
 use crate::mirror::now;
+use crate::mirror::problem::describe_skipped;
 use crate::mirror::source::fetch::{FetchPosition, FetchSession, Fetched, FetchedPartition};
 use crate::mirror::state::{Change, Key, Skipped, SourceEpoch, State};
-use crate::mirror::status::describe_skipped;
 use crate::output;
 
 /// All fetchers together hold this much, in two responses each. A batch above a fetcher's share

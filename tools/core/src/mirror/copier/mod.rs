@@ -40,24 +40,17 @@ use super::arguments::RunArguments;
 use super::groups::GroupCopy;
 use super::now;
 use super::offsets::SourceTopics;
-use super::preflight::Preflight;
 use super::problem::{Failure, Problem};
-use super::source::metadata::SourceMetadata;
-use super::source::{Source, SourceError};
+use super::source::Source;
 use super::state_topic::StateTopic;
-use crate::admin::connect;
 use crate::args::{Format, Global};
 use crate::interrupt::Interrupt;
-use crate::output;
 use crate::rate_limiter::RateLimiter;
 pub use metrics::MetricsPage;
 pub use monitor::print_event;
 use partition::Fault;
 use topic::{Topic, Topics};
 
-/// How long the source may be unreachable at the start.
-const START_TIMEOUT: Duration = Duration::from_secs(10);
-const START_RETRY: Duration = Duration::from_millis(500);
 const LAST_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Bounds the size of a report.
 const MAX_MOVED_GROUPS: usize = 100;
@@ -90,43 +83,23 @@ struct Copier<'a> {
     responses: Cell<u64>,
 }
 
+/// Copies until the process is interrupted.
 pub fn run<'a>(
+    source: Source,
+    source_cluster_id: String,
+    admin: Admin,
     arguments: &'a RunArguments,
     global: &'a Global,
     page: &'a MetricsPage,
 ) -> LocalBoxFuture<'a, anyhow::Result<ExitCode>> {
     Box::pin(async move {
-        let source = arguments.source.open()?;
-        let admin = connect(global).await?;
-        let metadata = first_metadata(&source)
-            .await
-            .context("cannot read the source")?;
-        let check = Preflight::run(&source, &admin, arguments, &metadata).await?;
-        if arguments.dry_run {
-            let printed = output::print(global.format, &check, |out| check.write(out));
-            return output::finish(
-                printed,
-                ExitCode::from(u8::from(!check.problems.is_empty())),
-            );
-        }
-        match global.format {
-            Format::Text => check.write(&mut output::stdout())?,
-            Format::Json => print_event(
-                Format::Json,
-                "check",
-                "checked the topics",
-                serde_json::to_value(&check)?,
-            ),
-        }
-        drop(metadata.topics);
-
         let state = StateTopic::connect(&admin, global).await?;
         state.refresh().await?;
         let copier = Copier {
             arguments,
             format: global.format,
             source,
-            source_cluster_id: metadata.cluster_id,
+            source_cluster_id,
             admin,
             state,
             limiter: arguments.rate.map(RateLimiter::new),
@@ -156,18 +129,6 @@ pub fn run<'a>(
         );
         Ok(ExitCode::SUCCESS)
     })
-}
-
-async fn first_metadata(source: &Source) -> Result<SourceMetadata, SourceError> {
-    let deadline = Instant::now() + START_TIMEOUT;
-    loop {
-        match source.metadata(None).await {
-            Err(error) if error.is_retriable() && Instant::now() < deadline => {
-                sleep(START_RETRY).await
-            }
-            result => return result,
-        }
-    }
 }
 
 impl Copier<'_> {
@@ -228,7 +189,7 @@ impl Copier<'_> {
     }
 
     async fn source_topics(&self, names: Option<&[&str]>) -> anyhow::Result<SourceTopics> {
-        let metadata = Box::pin(self.source.metadata(names)).await;
+        let metadata = self.source.metadata(names).await;
         metadata
             .map(SourceTopics::new)
             .context("cannot read the source")

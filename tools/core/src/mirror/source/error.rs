@@ -5,7 +5,7 @@ use corelog_protocol::kafka::KafkaApi;
 use thiserror::Error;
 
 #[derive(Clone, Debug, Error)]
-pub(crate) enum SourceError {
+pub enum SourceError {
     #[error(transparent)]
     Connection(#[from] ConnectionError),
     #[error(
@@ -40,7 +40,7 @@ pub(crate) enum SourceError {
 
 impl SourceError {
     /// Whether the error may pass without the operator.
-    pub(crate) fn is_retriable(&self) -> bool {
+    pub fn is_retriable(&self) -> bool {
         match self {
             Self::Connection(error) | Self::Setup(error) => error.is_retriable(),
             Self::Refused { code, .. } => code.is_retriable(),

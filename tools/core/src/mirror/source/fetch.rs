@@ -6,6 +6,7 @@ use bytes::Bytes;
 use corelog_client::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
 use corelog_protocol::kafka::messages::{FetchRequest, FetchResponse};
 use corelog_protocol::kafka::{KafkaApi, Records};
+use futures_util::future::LocalBoxFuture;
 use tokio::sync::SemaphorePermit;
 use tokio::time::Instant;
 
@@ -20,7 +21,7 @@ const PARTITION_OVERHEAD: usize = 350;
 
 /// A fetch session with a connection of its own. After an error or a cancelled fetch, the next
 /// fetch opens both anew.
-pub(crate) struct FetchSession {
+pub struct FetchSession {
     broker: BrokerId,
     connection: Option<Connection>,
     state: SessionState,
@@ -30,36 +31,36 @@ pub(crate) struct FetchSession {
 
 /// Where a partition is fetched. It does not advance by itself.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) struct FetchPosition {
-    pub(crate) topic_id: Option<TopicId>,
-    pub(crate) offset: Offset,
-    pub(crate) current_leader_epoch: Option<LeaderEpoch>,
+pub struct FetchPosition {
+    pub topic_id: Option<TopicId>,
+    pub offset: Offset,
+    pub current_leader_epoch: Option<LeaderEpoch>,
     /// The source's epoch of the batch before `offset`.
-    pub(crate) last_fetched_epoch: Option<LeaderEpoch>,
-    pub(crate) max_bytes: i32,
+    pub last_fetched_epoch: Option<LeaderEpoch>,
+    pub max_bytes: i32,
 }
 
-pub(crate) struct Fetched<'a> {
-    pub(crate) partitions: Vec<FetchedPartition>,
+pub struct Fetched<'a> {
+    pub partitions: Vec<FetchedPartition>,
     /// The memory beyond the session's buffer. It must be released before the next fetch.
-    pub(crate) excess: Option<SemaphorePermit<'a>>,
+    pub excess: Option<SemaphorePermit<'a>>,
 }
 
-pub(crate) struct FetchedPartition {
-    pub(crate) partition: TopicPartition,
-    pub(crate) error: Option<ErrorCode>,
-    pub(crate) high_watermark: Option<Offset>,
-    pub(crate) log_start_offset: Option<Offset>,
+pub struct FetchedPartition {
+    pub partition: TopicPartition,
+    pub error: Option<ErrorCode>,
+    pub high_watermark: Option<Offset>,
+    pub log_start_offset: Option<Offset>,
     /// Where `last_fetched_epoch` ends at the source, if its log differs from what was fetched.
-    pub(crate) diverging_offset: Option<Offset>,
+    pub diverging_offset: Option<Offset>,
     /// The size of the next batch, if the target would refuse it. The response then has nothing else.
-    pub(crate) refused_bytes: Option<usize>,
+    pub refused_bytes: Option<usize>,
     /// May begin before the position, and end inside a batch. It keeps the whole response in memory.
-    pub(crate) records: Bytes,
+    pub records: Bytes,
 }
 
 impl FetchSession {
-    pub(crate) fn new(broker: BrokerId) -> Self {
+    pub fn new(broker: BrokerId) -> Self {
         Self {
             broker,
             connection: None,
@@ -69,109 +70,111 @@ impl FetchSession {
     }
 
     /// Adds a partition, or moves its position.
-    pub(crate) fn set(&mut self, partition: &TopicPartition, position: FetchPosition) {
+    pub fn set(&mut self, partition: &TopicPartition, position: FetchPosition) {
         self.state.set(partition, position);
     }
 
-    pub(crate) fn forget(&mut self, partition: &TopicPartition) {
+    pub fn forget(&mut self, partition: &TopicPartition) {
         self.state.forget(partition);
     }
 
     /// Whether the last fetch named topics by id. A fetch by name does not notice a recreated topic.
-    pub(crate) fn by_id(&self) -> bool {
+    pub fn by_id(&self) -> bool {
         self.state.by_id()
     }
 
     /// Returns the partitions that have records, an error or other offsets than before. The first
     /// batch is whole even if it exceeds the limits, but beyond `buffer_bytes` it waits for memory.
-    pub(crate) async fn fetch<'a>(
-        &mut self,
-        source: &'a Source,
+    pub fn fetch<'a, 's: 'a>(
+        &'a mut self,
+        source: &'s Source,
         max_bytes: i32,
         buffer_bytes: usize,
         max_wait: Duration,
-    ) -> Result<Fetched<'a>, SourceError> {
-        if let Some(until) = self.throttled_until {
-            tokio::time::sleep_until(until).await;
-        }
-        let mut connection = match self.connection.take() {
-            Some(connection) => connection,
-            None => {
+    ) -> LocalBoxFuture<'a, Result<Fetched<'s>, SourceError>> {
+        Box::pin(async move {
+            if let Some(until) = self.throttled_until {
+                tokio::time::sleep_until(until).await;
+            }
+            let mut connection = match self.connection.take() {
+                Some(connection) => connection,
+                None => {
+                    self.state.restart();
+                    source.connect(&source.address_of(self.broker)?).await?
+                }
+            };
+            let by_id = self.state.choose_naming(connection.fetches_by_id());
+            let max_wait = max_wait.min(source.connector.request_timeout() / 2);
+            let request = FetchRequest {
+                max_wait_ms: max_wait.as_millis().try_into().unwrap_or(i32::MAX),
+                min_bytes: 1,
+                max_bytes,
+                ..self.state.request()
+            };
+            let request = match by_id {
+                true => Request::FetchById(request),
+                false => Request::FetchByName(request),
+            };
+            let overhead = RESPONSE_OVERHEAD + PARTITION_OVERHEAD * self.state.partition_count();
+            connection.kafka.limit_reads(buffer_bytes + overhead);
+            let (mut body, mut excess) = (connection.call(&request).await?, None);
+            if body.unread_bytes() > 0 {
+                if let Some(cut) = source.large_batches.refused(&body, by_id) {
+                    let partitions = vec![self.refusal(&cut)?];
+                    return Ok(Fetched { partitions, excess });
+                }
+                excess = Some(
+                    source
+                        .large_batches
+                        .read(&mut connection.kafka, &mut body)
+                        .await?,
+                );
+            }
+            let response: FetchResponse<'_> = body.decode()?;
+            // A busy broker evicts sessions.
+            if self.state.is_incremental()
+                && matches!(
+                    error_of(response.error_code),
+                    Some(ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch)
+                )
+            {
+                self.connection = Some(connection);
                 self.state.restart();
-                source.connect(&source.address_of(self.broker)?).await?
+                drop(excess);
+                return self.fetch(source, max_bytes, buffer_bytes, max_wait).await;
             }
-        };
-        let by_id = self.state.choose_naming(connection.fetches_by_id());
-        let max_wait = max_wait.min(source.connector.request_timeout() / 2);
-        let request = FetchRequest {
-            max_wait_ms: max_wait.as_millis().try_into().unwrap_or(i32::MAX),
-            min_bytes: 1,
-            max_bytes,
-            ..self.state.request()
-        };
-        let request = match by_id {
-            true => Request::FetchById(request),
-            false => Request::FetchByName(request),
-        };
-        let overhead = RESPONSE_OVERHEAD + PARTITION_OVERHEAD * self.state.partition_count();
-        connection.kafka.limit_reads(buffer_bytes + overhead);
-        let (mut body, mut excess) = (connection.call(&request).await?, None);
-        if body.unread_bytes() > 0 {
-            if let Some(cut) = source.large_batches.refused(&body, by_id) {
-                let partitions = vec![self.refusal(&cut)?];
-                return Ok(Fetched { partitions, excess });
-            }
-            excess = Some(
-                source
-                    .large_batches
-                    .read(&mut connection.kafka, &mut body)
-                    .await?,
-            );
-        }
-        let response: FetchResponse<'_> = body.decode()?;
-        // A busy broker evicts sessions.
-        if self.state.is_incremental()
-            && matches!(
-                error_of(response.error_code),
-                Some(ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch)
-            )
-        {
+            check(KafkaApi::Fetch, response.error_code)?;
             self.connection = Some(connection);
-            self.state.restart();
-            drop(excess);
-            return Box::pin(self.fetch(source, max_bytes, buffer_bytes, max_wait)).await;
-        }
-        check(KafkaApi::Fetch, response.error_code)?;
-        self.connection = Some(connection);
-        self.state.acknowledge(response.session_id);
-        self.throttled_until = u64::try_from(response.throttle_time_ms)
-            .ok()
-            .filter(|it| *it > 0)
-            .map(|it| Instant::now() + Duration::from_millis(it));
+            self.state.acknowledge(response.session_id);
+            self.throttled_until = u64::try_from(response.throttle_time_ms)
+                .ok()
+                .filter(|it| *it > 0)
+                .map(|it| Instant::now() + Duration::from_millis(it));
 
-        let mut fetched = Vec::new();
-        for topic in &response.responses {
-            for data in &topic.partitions {
-                let Some(partition) = self.state.resolve(topic, data.partition_index) else {
-                    continue;
-                };
-                fetched.push(FetchedPartition {
-                    partition,
-                    error: error_of(data.error_code),
-                    high_watermark: Offset::from_sentinel(data.high_watermark),
-                    log_start_offset: Offset::from_sentinel(data.log_start_offset),
-                    diverging_offset: Offset::from_sentinel(data.diverging_epoch.end_offset),
-                    refused_bytes: None,
-                    records: match data.records {
-                        Records::Here(records) => body.share(records),
-                        _ => Bytes::new(),
-                    },
-                });
+            let mut fetched = Vec::new();
+            for topic in &response.responses {
+                for data in &topic.partitions {
+                    let Some(partition) = self.state.resolve(topic, data.partition_index) else {
+                        continue;
+                    };
+                    fetched.push(FetchedPartition {
+                        partition,
+                        error: error_of(data.error_code),
+                        high_watermark: Offset::from_sentinel(data.high_watermark),
+                        log_start_offset: Offset::from_sentinel(data.log_start_offset),
+                        diverging_offset: Offset::from_sentinel(data.diverging_epoch.end_offset),
+                        refused_bytes: None,
+                        records: match data.records {
+                            Records::Here(records) => body.share(records),
+                            _ => Bytes::new(),
+                        },
+                    });
+                }
             }
-        }
-        Ok(Fetched {
-            partitions: fetched,
-            excess,
+            Ok(Fetched {
+                partitions: fetched,
+                excess,
+            })
         })
     }
 

@@ -10,34 +10,37 @@ use corelog_protocol::kafka::KafkaApi;
 use corelog_protocol::kafka::messages::{
     ListGroupsResponse, OffsetFetchRequest, OffsetFetchResponse,
 };
+use futures_util::future::LocalBoxFuture;
 
 use super::error::check;
 use super::{Request, Source, SourceError};
 
-pub(crate) struct SourceGroups {
-    pub(crate) groups: Vec<SourceGroup>,
+pub struct SourceGroups {
+    pub groups: Vec<SourceGroup>,
     /// Why groups may be missing.
-    pub(crate) error: Option<SourceError>,
+    pub error: Option<SourceError>,
 }
 
-pub(crate) struct SourceGroup {
-    pub(crate) id: String,
+pub struct SourceGroup {
+    pub id: String,
     coordinator: BrokerId,
 }
 
 /// A partition's committed offset, or why it is unknown.
-pub(crate) type GroupOffset = (TopicPartition, Result<CommittedOffset, SourceError>);
+pub type GroupOffset = (TopicPartition, Result<CommittedOffset, SourceError>);
 
 impl Source {
     /// Lists the groups of all brokers that answer, except share groups.
-    pub(crate) async fn groups(&self) -> SourceGroups {
-        let mut groups = Vec::new();
-        let mut error = self.check_coordinators().await.err();
-        for (broker, response) in self.call_all(&Request::ListGroups).await {
-            let added = response.and_then(|it| add_groups(broker, &it, &mut groups));
-            error = error.or(added.err());
-        }
-        SourceGroups { groups, error }
+    pub fn groups(&self) -> LocalBoxFuture<'_, SourceGroups> {
+        Box::pin(async move {
+            let mut groups = Vec::new();
+            let mut error = self.check_coordinators().await.err();
+            for (broker, response) in self.call_all(&Request::ListGroups).await {
+                let added = response.and_then(|it| add_groups(broker, &it, &mut groups));
+                error = error.or(added.err());
+            }
+            SourceGroups { groups, error }
+        })
     }
 
     /// No broker lists the groups of an offline partition, and none reports an error for them.
@@ -61,7 +64,7 @@ impl Source {
     }
 
     /// With `require_stable`, a partition has an error while a transaction is committing its offset.
-    pub(crate) async fn group_offsets(
+    pub async fn group_offsets(
         &self,
         group: &SourceGroup,
         require_stable: bool,

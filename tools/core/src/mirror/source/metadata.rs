@@ -6,65 +6,68 @@ use corelog_client::{BrokerId, ErrorCode, LeaderEpoch, TopicId};
 use corelog_collections::DynSort;
 use corelog_protocol::kafka::messages::MetadataResponse;
 use corelog_protocol::kafka::messages::metadata::MetadataResponseTopic;
+use futures_util::future::LocalBoxFuture;
 
 use super::error::error_of;
 use super::{Request, Source, SourceError};
 
-pub(crate) struct SourceMetadata {
-    pub(crate) cluster_id: String,
-    pub(crate) topics: Vec<SourceTopic>,
+pub struct SourceMetadata {
+    pub cluster_id: String,
+    pub topics: Vec<SourceTopic>,
     /// Whether one of these topics has a replica on a broker or a disk that is down.
-    pub(crate) has_offline_replicas: bool,
+    pub has_offline_replicas: bool,
 }
 
 #[derive(Clone)]
-pub(crate) struct SourceTopic {
-    pub(crate) name: Arc<str>,
+pub struct SourceTopic {
+    pub name: Arc<str>,
     /// Absent while `inter.broker.protocol.version` is below 2.8.
-    pub(crate) id: Option<TopicId>,
-    pub(crate) is_internal: bool,
-    pub(crate) error: Option<ErrorCode>,
+    pub id: Option<TopicId>,
+    pub is_internal: bool,
+    pub error: Option<ErrorCode>,
     /// In the order of their indexes, without a gap.
-    pub(crate) partitions: Vec<SourcePartition>,
+    pub partitions: Vec<SourcePartition>,
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct SourcePartition {
-    pub(crate) leader: Option<BrokerId>,
-    pub(crate) leader_epoch: Option<LeaderEpoch>,
+pub struct SourcePartition {
+    pub leader: Option<BrokerId>,
+    pub leader_epoch: Option<LeaderEpoch>,
 }
 
 impl Source {
     /// Describes the named topics, or all that the user may see. Only a request by name tells a
     /// deleted topic from a forbidden one.
-    pub(crate) async fn metadata(
-        &self,
-        names: Option<&[&str]>,
-    ) -> Result<SourceMetadata, SourceError> {
-        let response = self.call_any(&Request::Metadata(names)).await?;
-        let response: MetadataResponse<'_> = response.decode()?;
-        // A broker that has just started knows no topics either, which must not look like a deletion.
-        if response.brokers.is_empty() {
-            return Err(SourceError::Invalid("no brokers"));
-        }
-        let brokers = response.brokers.iter().filter_map(|it| {
-            let address = match it.host.contains(':') && !it.host.starts_with('[') {
-                true => format!("[{}]:{}", it.host, it.port),
-                false => format!("{}:{}", it.host, it.port),
-            };
-            Some((BrokerId::from_sentinel(it.node_id)?, address))
-        });
-        let brokers: Vec<_> = brokers.collect();
-        self.idle.borrow_mut().retain(|idle| {
-            idle.address() == *self.preferred.borrow()
-                || brokers.iter().any(|it| it.1 == idle.address())
-        });
-        self.brokers.replace(brokers);
-        let mut partitions = response.topics.iter().flat_map(|it| &it.partitions);
-        Ok(SourceMetadata {
-            has_offline_replicas: partitions.any(|it| !it.offline_replicas.is_empty()),
-            cluster_id: response.cluster_id.unwrap_or_default().to_owned(),
-            topics: response.topics.into_iter().map(topic_of).collect(),
+    pub fn metadata<'a>(
+        &'a self,
+        names: Option<&'a [&'a str]>,
+    ) -> LocalBoxFuture<'a, Result<SourceMetadata, SourceError>> {
+        Box::pin(async move {
+            let response = self.call_any(&Request::Metadata(names)).await?;
+            let response: MetadataResponse<'_> = response.decode()?;
+            // A broker that has just started knows no topics either, which must not look like a deletion.
+            if response.brokers.is_empty() {
+                return Err(SourceError::Invalid("no brokers"));
+            }
+            let brokers = response.brokers.iter().filter_map(|it| {
+                let address = match it.host.contains(':') && !it.host.starts_with('[') {
+                    true => format!("[{}]:{}", it.host, it.port),
+                    false => format!("{}:{}", it.host, it.port),
+                };
+                Some((BrokerId::from_sentinel(it.node_id)?, address))
+            });
+            let brokers: Vec<_> = brokers.collect();
+            self.idle.borrow_mut().retain(|idle| {
+                idle.address() == *self.preferred.borrow()
+                    || brokers.iter().any(|it| it.1 == idle.address())
+            });
+            self.brokers.replace(brokers);
+            let mut partitions = response.topics.iter().flat_map(|it| &it.partitions);
+            Ok(SourceMetadata {
+                has_offline_replicas: partitions.any(|it| !it.offline_replicas.is_empty()),
+                cluster_id: response.cluster_id.unwrap_or_default().to_owned(),
+                topics: response.topics.into_iter().map(topic_of).collect(),
+            })
         })
     }
 }

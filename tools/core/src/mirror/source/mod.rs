@@ -9,12 +9,12 @@
 mod acls;
 mod connection;
 mod error;
-pub(super) mod fetch;
-pub(super) mod groups;
+pub mod fetch;
+pub mod groups;
 mod large_batches;
-pub(super) mod metadata;
+pub mod metadata;
 mod session_state;
-pub(super) mod topics;
+pub mod topics;
 
 use std::cell::{OnceCell, RefCell};
 use std::path::Path;
@@ -22,11 +22,11 @@ use std::path::Path;
 use corelog_client::{BrokerId, ClientConfig, ConfigError, KafkaConnector, KafkaResponse};
 
 use connection::{Connection, Request};
-pub(super) use error::SourceError;
+pub use error::SourceError;
 use large_batches::LargeBatches;
 
 /// The cluster that is copied. The other calls follow a successful [`metadata`](Self::metadata).
-pub(super) struct Source {
+pub struct Source {
     connector: KafkaConnector,
     cluster_id: OnceCell<String>,
     /// With their addresses, from the latest metadata.
@@ -59,7 +59,7 @@ impl Source {
     }
 
     /// Sets the size of the largest batch that the target accepts.
-    pub(super) fn limit_batches(&self, bytes: usize) {
+    pub fn limit_batches(&self, bytes: usize) {
         self.large_batches.max_batch_bytes.set(bytes);
     }
 

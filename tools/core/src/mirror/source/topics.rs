@@ -12,6 +12,7 @@ use corelog_protocol::kafka::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, DescribeLogDirsResponse, ListOffsetsRequest,
     ListOffsetsResponse,
 };
+use futures_util::future::LocalBoxFuture;
 
 use super::error::check;
 use super::{Request, Source, SourceError};
@@ -26,7 +27,7 @@ const CONSUMER: i32 = -1;
 const DEBUGGING_CONSUMER: i32 = -2;
 
 #[derive(Clone, Copy)]
-pub(crate) enum OffsetSpec {
+pub enum OffsetSpec {
     Earliest,
     /// The high watermark.
     Latest,
@@ -36,16 +37,19 @@ pub(crate) enum OffsetSpec {
 }
 
 /// A setting in effect.
-pub(crate) struct SourceSetting {
-    pub(crate) name: String,
-    pub(crate) value: String,
+pub struct SourceSetting {
+    pub name: String,
+    pub value: String,
     /// Kafka also calls some values defaults that come from the broker's file.
-    pub(crate) source: ConfigSource,
+    pub source: ConfigSource,
 }
+
+/// One topic's settings, or why they are unknown.
+pub type DescribedSettings = Result<Vec<SourceSetting>, SourceError>;
 
 impl Source {
     /// Returns a result for each of `partitions`, in their order.
-    pub(crate) async fn offsets(
+    pub async fn offsets(
         &self,
         leader: BrokerId,
         partitions: &[TopicPartition],
@@ -94,50 +98,57 @@ impl Source {
 
     /// Returns a result for each of `topics`, in their order. A topic takes about 10 KiB, so ask for
     /// a few hundred at a time.
-    pub(crate) async fn topic_settings(
-        &self,
-        topics: &[&str],
-    ) -> Result<Vec<Result<Vec<SourceSetting>, SourceError>>, SourceError> {
-        let resources = topics.iter().map(|name| DescribeConfigsResource {
-            resource_type: TOPIC,
-            resource_name: name,
-            configuration_keys: None,
-        });
-        let request = Request::DescribeConfigs(DescribeConfigsRequest {
-            resources: resources.collect(),
-            ..Default::default()
-        });
-        let response = self.call_any(&request).await?;
-        let response: DescribeConfigsResponse<'_> = response.decode()?;
-        let settings = topics.iter().map(|name| {
-            let found = response.results.iter().find(|it| it.resource_name == *name);
-            let found = found.ok_or(SourceError::Invalid("too few topics"))?;
-            check(KafkaApi::DescribeConfigs, found.error_code)?;
-            Ok(found.configs.iter().filter_map(setting_of).collect())
-        });
-        Ok(settings.collect())
+    pub fn topic_settings<'a>(
+        &'a self,
+        topics: &'a [&'a str],
+    ) -> LocalBoxFuture<'a, Result<Vec<DescribedSettings>, SourceError>> {
+        Box::pin(async move {
+            let resources = topics.iter().map(|name| DescribeConfigsResource {
+                resource_type: TOPIC,
+                resource_name: name,
+                configuration_keys: None,
+            });
+            let request = Request::DescribeConfigs(DescribeConfigsRequest {
+                resources: resources.collect(),
+                ..Default::default()
+            });
+            let response = self.call_any(&request).await?;
+            let response: DescribeConfigsResponse<'_> = response.decode()?;
+            let settings = topics.iter().map(|name| {
+                let found = response.results.iter().find(|it| it.resource_name == *name);
+                let found = found.ok_or(SourceError::Invalid("too few topics"))?;
+                check(KafkaApi::DescribeConfigs, found.error_code)?;
+                Ok(found.configs.iter().filter_map(setting_of).collect())
+            });
+            Ok(settings.collect())
+        })
     }
 
     /// The bytes of each partition's largest replica, without those in tiered storage.
-    pub(crate) async fn log_sizes(&self) -> Result<HashMap<TopicPartition, u64>, SourceError> {
-        let mut sizes = HashMap::new();
-        for (_, response) in self.call_all(&Request::DescribeLogDirs).await {
-            let response = response?;
-            let response: DescribeLogDirsResponse<'_> = response.decode()?;
-            for topic in response.results.iter().flat_map(|it| &it.topics) {
-                for replica in &topic.partitions {
-                    if let Some(index) = PartitionIndex::from_sentinel(replica.partition_index) {
-                        let size = sizes
-                            .entry(TopicPartition::new(topic.name, index))
-                            .or_insert(0);
-                        *size = u64::try_from(replica.partition_size)
-                            .unwrap_or(0)
-                            .max(*size);
+    pub fn log_sizes(
+        &self,
+    ) -> LocalBoxFuture<'_, Result<HashMap<TopicPartition, u64>, SourceError>> {
+        Box::pin(async move {
+            let mut sizes = HashMap::new();
+            for (_, response) in self.call_all(&Request::DescribeLogDirs).await {
+                let response = response?;
+                let response: DescribeLogDirsResponse<'_> = response.decode()?;
+                for topic in response.results.iter().flat_map(|it| &it.topics) {
+                    for replica in &topic.partitions {
+                        if let Some(index) = PartitionIndex::from_sentinel(replica.partition_index)
+                        {
+                            let size = sizes
+                                .entry(TopicPartition::new(topic.name, index))
+                                .or_insert(0);
+                            *size = u64::try_from(replica.partition_size)
+                                .unwrap_or(0)
+                                .max(*size);
+                        }
                     }
                 }
             }
-        }
-        Ok(sizes)
+            Ok(sizes)
+        })
     }
 }
 

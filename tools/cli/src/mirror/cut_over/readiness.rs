@@ -1,22 +1,23 @@
 //! Waits until mirrors can be promoted without a loss.
 
 use std::collections::HashMap;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
+use corelog_cli_core::mirror::groups::{GroupCopy, GroupsByTopic};
+use corelog_cli_core::mirror::offsets::{SourceTopics, copied_ends};
+use corelog_cli_core::mirror::partitions_of;
+use corelog_cli_core::mirror::problem::{Problem, Stop};
+use corelog_cli_core::mirror::source::topics::OffsetSpec;
+use corelog_cli_core::mirror::source::{Source, SourceError};
+use corelog_cli_core::mirror::watch::Snapshot;
 use corelog_client::{Admin, Mirror, Offset, TopicPartition};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::args::Format;
 use crate::mirror::arguments::PromoteArguments;
-use crate::mirror::groups::{GroupCopy, GroupsByTopic};
-use crate::mirror::offsets::{SourceTopics, copied_ends};
-use crate::mirror::partitions_of;
-use crate::mirror::problem::{Problem, Stop};
-use crate::mirror::source::topics::OffsetSpec;
-use crate::mirror::source::{Source, SourceError};
-use crate::mirror::watch::Snapshot;
 use crate::output;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -30,9 +31,16 @@ pub(super) struct DifferentGroups {
 }
 
 /// An error that waiting does not cure.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}: {1}")]
+#[derive(Debug)]
 struct Refused(String, String);
+
+impl fmt::Display for Refused {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.0, self.1)
+    }
+}
+
+impl std::error::Error for Refused {}
 
 struct Readiness<'a> {
     source: &'a Source,

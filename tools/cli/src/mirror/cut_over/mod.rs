@@ -10,16 +10,15 @@ use std::io;
 use std::process::ExitCode;
 
 use anyhow::{Context, anyhow, bail};
+use corelog_cli_core::mirror::partitions_of;
+use corelog_cli_core::mirror::watch::Snapshot;
 use corelog_client::{
     Admin, Mirror, Offset, PartitionIndex, ProducerDescription, ProducerId, TopicPartition,
 };
-use futures_util::future::LocalBoxFuture;
 use serde::Serialize;
 
 use super::arguments::{ChosenMirrors, FailoverArguments, PromoteArguments};
-use super::partitions_of;
 use super::status::{Status, describe_moved, require_mirror};
-use super::watch::Snapshot;
 use crate::admin::connect;
 use crate::args::{Format, Global, UsageError};
 use crate::confirmation;
@@ -48,72 +47,68 @@ struct AbortedTransaction {
     first_offset: Offset,
 }
 
-pub fn promote<'a>(
-    arguments: &'a PromoteArguments,
-    global: &'a Global,
-) -> LocalBoxFuture<'a, anyhow::Result<ExitCode>> {
-    Box::pin(async move {
-        if arguments.timeout <= arguments.idle {
-            bail!(UsageError(format!(
-                "--timeout must be longer than --idle, which is {:?}",
-                arguments.idle
-            )));
-        }
-        let source = arguments.source.open()?;
-        let admin = connect(global).await?;
-        let snapshot = choose(&admin, &arguments.chosen).await?;
-        let ready = readiness::wait(&source, &admin, &snapshot, arguments, global.format).await;
-        let mut groups = ready.context("nothing was promoted")?;
-        let mut outcomes = make_writable(&admin, &snapshot).await?;
-        for (outcome, mirror) in outcomes
-            .iter_mut()
-            .zip(&snapshot.mirrors)
-            .filter(|it| !it.0.already_promoted)
-        {
-            outcome.lag = Some(0);
-            outcome.moved_groups = groups
-                .moved
-                .remove(mirror.name.as_str())
-                .unwrap_or_default();
-            outcome.stale_groups = groups
-                .stale
-                .remove(mirror.name.as_str())
-                .unwrap_or_default();
-            outcome.warning = snapshot
-                .problem_of(mirror)
-                .map(|(_, it)| format!("its settings and ACLs may be outdated: {}", it.what));
-        }
-        print(&outcomes, global.format)
-    })
+pub(super) async fn promote(
+    arguments: &PromoteArguments,
+    global: &Global,
+) -> anyhow::Result<ExitCode> {
+    if arguments.timeout <= arguments.idle {
+        bail!(UsageError(format!(
+            "--timeout must be longer than --idle, which is {:?}",
+            arguments.idle
+        )));
+    }
+    let source = arguments.source.open()?;
+    let admin = connect(global).await?;
+    let snapshot = choose(&admin, &arguments.chosen).await?;
+    let ready = readiness::wait(&source, &admin, &snapshot, arguments, global.format).await;
+    let mut groups = ready.context("nothing was promoted")?;
+    let mut outcomes = make_writable(&admin, &snapshot).await?;
+    for (outcome, mirror) in outcomes
+        .iter_mut()
+        .zip(&snapshot.mirrors)
+        .filter(|it| !it.0.already_promoted)
+    {
+        outcome.lag = Some(0);
+        outcome.moved_groups = groups
+            .moved
+            .remove(mirror.name.as_str())
+            .unwrap_or_default();
+        outcome.stale_groups = groups
+            .stale
+            .remove(mirror.name.as_str())
+            .unwrap_or_default();
+        outcome.warning = snapshot
+            .problem_of(mirror)
+            .map(|(_, it)| format!("its settings and ACLs may be outdated: {}", it.what));
+    }
+    print(&outcomes, global.format)
 }
 
-pub fn fail_over<'a>(
-    arguments: &'a FailoverArguments,
-    global: &'a Global,
-) -> LocalBoxFuture<'a, anyhow::Result<ExitCode>> {
-    Box::pin(async move {
-        let admin = connect(global).await?;
-        let snapshot = choose(&admin, &arguments.chosen).await?;
-        let status = Status::of(&admin, &snapshot).await;
-        if !arguments.yes
-            && snapshot
-                .mirrors
-                .iter()
-                .any(|it| it.promoted_epoch.is_none())
-        {
-            status.write(&mut output::stderr())?;
-            output::print_stderr(
-                "These topics will become writable, and will never get the records that they lack. \
+pub(super) async fn fail_over(
+    arguments: &FailoverArguments,
+    global: &Global,
+) -> anyhow::Result<ExitCode> {
+    let admin = connect(global).await?;
+    let snapshot = choose(&admin, &arguments.chosen).await?;
+    let status = Status::of(&admin, &snapshot).await;
+    if !arguments.yes
+        && snapshot
+            .mirrors
+            .iter()
+            .any(|it| it.promoted_epoch.is_none())
+    {
+        status.write(&mut output::stderr())?;
+        output::print_stderr(
+            "These topics will become writable, and will never get the records that they lack. \
                  LAG omits those that the source got after it was last reached.",
-            );
-            confirmation::ask()?;
-        }
-        let mut outcomes = make_writable(&admin, &snapshot).await?;
-        for (outcome, row) in outcomes.iter_mut().zip(&status.mirrors) {
-            outcome.lag = row.lag;
-        }
-        print(&outcomes, global.format)
-    })
+        );
+        confirmation::ask()?;
+    }
+    let mut outcomes = make_writable(&admin, &snapshot).await?;
+    for (outcome, row) in outcomes.iter_mut().zip(&status.mirrors) {
+        outcome.lag = row.lag;
+    }
+    print(&outcomes, global.format)
 }
 
 async fn choose(admin: &Admin, chosen: &ChosenMirrors) -> anyhow::Result<Snapshot> {
@@ -130,48 +125,43 @@ async fn choose(admin: &Admin, chosen: &ChosenMirrors) -> anyhow::Result<Snapsho
 }
 
 /// Returns an outcome for each mirror, in their order, and then one for each topic that has none.
-fn make_writable<'a>(
-    admin: &'a Admin,
-    snapshot: &'a Snapshot,
-) -> LocalBoxFuture<'a, anyhow::Result<Vec<Outcome>>> {
+async fn make_writable(admin: &Admin, snapshot: &Snapshot) -> anyhow::Result<Vec<Outcome>> {
     const REPEAT: &str = "the promotion may be incomplete, so run the command again";
-    Box::pin(async move {
-        let mirrors = &snapshot.mirrors;
-        let ids = Vec::from_iter(mirrors.iter().map(|it| it.id));
-        let results = admin.promote_mirrors(&ids).await.context(REPEAT)?;
-        let promoted = Vec::from_iter(results.iter().flatten().cloned());
-        let mut open = open_transactions(admin, &promoted).await.context(REPEAT)?;
-        let mut outcomes = Vec::new();
-        for (mirror, result) in mirrors.iter().zip(results) {
-            let mut outcome = Outcome {
-                topic: mirror.name.clone(),
-                promoted: result.is_ok(),
-                already_promoted: mirror.promoted_epoch.is_some(),
-                error: result.as_ref().err().map(ToString::to_string),
-                ..Outcome::default()
-            };
-            for partition in result.iter().flat_map(partitions_of) {
-                let open = open
-                    .remove(&partition)
-                    .expect("each partition has a result");
-                if let Err(error) = outcome.abort(admin, &partition, open).await {
-                    outcome.error = Some(format!(
-                        "a copied transaction may still be open, so run the command again: {error:#}"
-                    ));
-                }
-            }
-            outcomes.push(outcome);
-        }
-        let refused = snapshot
-            .refusals()
-            .filter(|(topic, _)| mirrors.iter().all(|it| it.name != **topic));
-        outcomes.extend(refused.map(|(topic, problem)| Outcome {
-            topic: topic.clone(),
-            error: Some(format!("it has no mirror: {problem}")),
+    let mirrors = &snapshot.mirrors;
+    let ids = Vec::from_iter(mirrors.iter().map(|it| it.id));
+    let results = admin.promote_mirrors(&ids).await.context(REPEAT)?;
+    let promoted = Vec::from_iter(results.iter().flatten().cloned());
+    let mut open = open_transactions(admin, &promoted).await.context(REPEAT)?;
+    let mut outcomes = Vec::new();
+    for (mirror, result) in mirrors.iter().zip(results) {
+        let mut outcome = Outcome {
+            topic: mirror.name.clone(),
+            promoted: result.is_ok(),
+            already_promoted: mirror.promoted_epoch.is_some(),
+            error: result.as_ref().err().map(ToString::to_string),
             ..Outcome::default()
-        }));
-        Ok(outcomes)
-    })
+        };
+        for partition in result.iter().flat_map(partitions_of) {
+            let open = open
+                .remove(&partition)
+                .expect("each partition has a result");
+            if let Err(error) = outcome.abort(admin, &partition, open).await {
+                outcome.error = Some(format!(
+                    "a copied transaction may still be open, so run the command again: {error:#}"
+                ));
+            }
+        }
+        outcomes.push(outcome);
+    }
+    let refused = snapshot
+        .refusals()
+        .filter(|(topic, _)| mirrors.iter().all(|it| it.name != **topic));
+    outcomes.extend(refused.map(|(topic, problem)| Outcome {
+        topic: topic.clone(),
+        error: Some(format!("it has no mirror: {problem}")),
+        ..Outcome::default()
+    }));
+    Ok(outcomes)
 }
 
 type OpenTransactions = anyhow::Result<Vec<ProducerDescription>>;

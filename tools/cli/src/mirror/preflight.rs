@@ -5,24 +5,23 @@ use std::io;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use corelog_cli_core::mirror::acls::{Acls, not_copied};
+use corelog_cli_core::mirror::groups::GroupCopy;
+use corelog_cli_core::mirror::problem::{Problem, Stop, not_created};
+use corelog_cli_core::mirror::settings::{TOPICS_PER_REQUEST, TopicSettings};
+use corelog_cli_core::mirror::some_of;
+use corelog_cli_core::mirror::source::fetch::{FetchPosition, FetchSession, FetchedPartition};
+use corelog_cli_core::mirror::source::metadata::{SourceMetadata, SourceTopic};
+use corelog_cli_core::mirror::source::{Source, SourceError};
 use corelog_client::{
-    Admin, AdminError, ConfigResource, ErrorCode, Mirror, NewMirror, Offset, PartitionIndex,
-    TopicPartition,
+    Admin, ConfigResource, ErrorCode, Mirror, NewMirror, Offset, PartitionIndex, TopicPartition,
 };
 use corelog_config::REMOTE_STORAGE;
 use corelog_protocol::kafka::KafkaApi;
 use indicatif::HumanBytes;
 use serde::Serialize;
 
-use super::acls::{Acls, not_copied};
 use super::arguments::{RunArguments, Security};
-use super::groups::GroupCopy;
-use super::problem::{Problem, Stop};
-use super::settings::{TOPICS_PER_REQUEST, TopicSettings};
-use super::some_of;
-use super::source::fetch::{FetchPosition, FetchSession, FetchedPartition};
-use super::source::metadata::{SourceMetadata, SourceTopic};
-use super::source::{Source, SourceError};
 use crate::output::TextWriter;
 
 const REQUEST_LIMIT: &str = "socket.request.max.bytes";
@@ -288,7 +287,7 @@ impl Check<'_> {
         session: &mut FetchSession,
     ) -> Result<Vec<FetchedPartition>, SourceError> {
         loop {
-            let fetched = Box::pin(session.fetch(self.source, 1, 1, Duration::ZERO)).await?;
+            let fetched = session.fetch(self.source, 1, 1, Duration::ZERO).await?;
             let [
                 FetchedPartition {
                     partition,
@@ -375,20 +374,5 @@ impl Check<'_> {
             ));
         }
         Ok(())
-    }
-}
-
-pub(super) fn not_created(error: &AdminError) -> Problem {
-    const RETRIED: &str = "correct that, or leave the topic out with --exclude";
-    match error {
-        AdminError::Topic {
-            code: ErrorCode::TopicAlreadyExists,
-            ..
-        } => Problem::new(
-            "this cluster has another topic of that name".to_owned(),
-            "leave the topic out with --exclude, or delete it here if its records are not needed",
-        ),
-        AdminError::Topic { message, .. } => Problem::new(message.clone(), RETRIED),
-        other => Problem::new(other.to_string(), RETRIED),
     }
 }

@@ -5,27 +5,25 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::bail;
+use corelog_cli_core::cluster::describe::manual;
+use corelog_cli_core::mirror::Millis;
+use corelog_cli_core::mirror::offsets::{self, Offsets};
+use corelog_cli_core::mirror::problem::{UNVERIFIED, describe_skipped};
+use corelog_cli_core::mirror::state::Report;
+use corelog_cli_core::mirror::watch::Snapshot;
 use corelog_client::{Admin, Mirror, Offset, PartitionIndex};
+use corelog_collections::DynSort;
 use corelog_telemetry::TroubleKind;
-use futures_util::future::LocalBoxFuture;
 use indicatif::{HumanBytes, HumanDuration};
 use serde::Serialize;
 
-use super::Millis;
-use super::offsets::{self, Offsets};
-use super::state::Report;
-use super::watch::Snapshot;
 use crate::admin::connect;
 use crate::args::Global;
-use crate::cluster::describe::manual;
 use crate::output::{self, TextWriter};
 use crate::table::Table;
 
 /// If a partition is offline, the copier's figure stands in after this time.
 const ENDS_TIMEOUT: Duration = Duration::from_secs(3);
-
-pub(super) const UNVERIFIED: &str = "the copier's state was deleted, so it cannot tell whether the \
-    source has lost records that were copied before; if the source may have, copy the topic anew";
 
 #[derive(Serialize)]
 pub(super) struct Status {
@@ -67,26 +65,21 @@ struct Finding {
     manual: &'static str,
 }
 
-pub fn run<'a>(
-    topics: &'a [String],
-    global: &'a Global,
-) -> LocalBoxFuture<'a, anyhow::Result<ExitCode>> {
-    Box::pin(async move {
-        let admin = connect(global).await?;
-        let mut snapshot = Snapshot::take(&admin, None).await?;
-        snapshot.narrow(topics);
-        for topic in topics {
-            if snapshot.refusals().all(|it| it.0 != topic) {
-                require_mirror(&snapshot, topic)?;
-            }
+pub(super) async fn run(topics: &[String], global: &Global) -> anyhow::Result<ExitCode> {
+    let admin = connect(global).await?;
+    let mut snapshot = Snapshot::take(&admin, None).await?;
+    snapshot.narrow(topics);
+    for topic in topics {
+        if snapshot.refusals().all(|it| it.0 != topic) {
+            require_mirror(&snapshot, topic)?;
         }
-        let status = Status::of(&admin, &snapshot).await;
-        let printed = output::print(global.format, &status, |out| status.write(out));
-        output::finish(
-            printed,
-            ExitCode::from(u8::from(!status.findings.is_empty())),
-        )
-    })
+    }
+    let status = Status::of(&admin, &snapshot).await;
+    let printed = output::print(global.format, &status, |out| status.write(out));
+    output::finish(
+        printed,
+        ExitCode::from(u8::from(!status.findings.is_empty())),
+    )
 }
 
 pub(super) fn require_mirror(snapshot: &Snapshot, topic: &str) -> anyhow::Result<()> {
@@ -173,6 +166,8 @@ impl Row {
             start_offset: it.start_offset,
             end_offset: it.end_offset,
         });
+        let mut skipped = Vec::from_iter(skipped);
+        skipped.dyn_sort_by_key(|it| it.partition);
         Self {
             topic: mirror.name.clone(),
             state,
@@ -188,7 +183,7 @@ impl Row {
             error: report.failure.map(|it| it.message),
             promoted_at_offsets: mirror.promoted_epoch.and(ends),
             unverified: report.unverified,
-            skipped: skipped.collect(),
+            skipped,
             moved_groups: report.moved_groups,
         }
     }
@@ -242,13 +237,6 @@ fn lag(report: &Report, ends: Option<&[Offset]>) -> Option<u64> {
         copied
             .fold(report.source_end?, u64::saturating_sub)
             .min(report.lag?),
-    )
-}
-
-pub(super) fn describe_skipped(start: Offset, end: Offset) -> String {
-    format!(
-        "the source deleted offsets {start} to {} before they were copied",
-        end.get() - 1
     )
 }
 
