@@ -53,7 +53,7 @@ pub(super) struct Partition {
     pub(super) fetched_epoch: Option<LeaderEpoch>,
     /// False while the source has always begun above offset 0, and nothing is copied.
     has_followed: bool,
-    /// Nothing is appended while it lasts.
+    /// No batch is appended while it lasts.
     search: Option<Box<MarkerSearch>>,
 
     pub(super) reached_at: Option<Millis>,
@@ -247,6 +247,12 @@ impl Partition {
         records: &[u8],
         context: FetchContext,
     ) -> Result<Option<Append>, Fault> {
+        // A producer's next commit would reveal the records whose abort marker is lost. So the
+        // mirror first deletes its records, as the source has.
+        if !records.is_empty() && !self.is_empty() {
+            self.search = Some(search);
+            return Ok(Some(self.delete_all()));
+        }
         let mut bytes = 0;
         for batch in split_batches(records) {
             match self.check(batch, &records[bytes..], self.next, context) {
@@ -270,6 +276,20 @@ impl Partition {
         self.search = Some(search);
         self.reached(context.now);
         Ok(None)
+    }
+
+    /// An append that only moves the mirror's log start to its end.
+    fn delete_all(&self) -> Append {
+        Append {
+            expected_end: self.next,
+            source: Log {
+                start: self.next,
+                end: self.source.end,
+            },
+            batches: Bytes::new(),
+            epochs: Vec::new(),
+            skipped: None,
+        }
     }
 
     /// Checks the batch at the start of `bytes`, which follows `end`. `None` if it is cut off.

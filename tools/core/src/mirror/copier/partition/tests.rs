@@ -152,6 +152,8 @@ fn a_short_gap_gets_the_marker_of_the_producer_that_does_not_return() {
     let mut partition = overtaken(15..21);
     assert_eq!(partition.take(&response(15..21, &[])), Ok(None));
     let fetched = response(15..21, &[&batch(11..20, 0), &commit(20, 0)]);
+    let deletion = partition.take(&fetched).unwrap().unwrap();
+    partition.answer(&deletion, ErrorCode::None).unwrap();
     assert_eq!(partition.take(&fetched), Ok(None));
     assert_eq!(partition.fetch_offset().get(), 21);
     assert!(partition.failure.is_some());
@@ -171,6 +173,25 @@ fn a_short_gap_gets_the_marker_of_the_producer_that_does_not_return() {
     assert_eq!((append.batches, append.skipped), (fetched.records, None));
 }
 
+/// Offset 10 may have aborted the transaction of producer 0, whose next one commits.
+#[test]
+fn no_marker_follows_a_short_gap_until_the_records_before_it_are_deleted() {
+    let mut partition = overtaken(11..13);
+    let fetched = response(11..13, &[&commit(11, 0), &commit(12, 1)]);
+    // The target responds before a slow deletion has ended.
+    for log_start in [0, 0, 10] {
+        let mut deletion = partition.take(&fetched).unwrap().unwrap();
+        assert_eq!(
+            (deletion.source.start.get(), deletion.batches.len()),
+            (10, 0)
+        );
+        deletion.source.start = Offset::new(log_start);
+        partition.answer(&deletion, ErrorCode::None).unwrap();
+    }
+    let markers = partition.take(&fetched).unwrap().unwrap();
+    assert_eq!(split_batches(&markers.batches).count(), 1);
+}
+
 #[test]
 fn copying_waits_only_at_a_gap_with_fewer_offsets_than_open_transactions() {
     for (source, records, waits) in [
@@ -181,8 +202,9 @@ fn copying_waits_only_at_a_gap_with_fewer_offsets_than_open_transactions() {
         (12..12, Vec::new(), true),
     ] {
         let mut partition = overtaken(source.clone());
-        let append = partition.take(&response(source, &[&records])).unwrap();
-        assert_eq!(append.or(partition.follow_start()).is_none(), waits);
+        partition.take(&response(source, &[&records])).unwrap();
+        partition.follow_start();
+        assert_eq!(partition.next.get() == 10, waits);
     }
 }
 
