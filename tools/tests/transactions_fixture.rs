@@ -29,7 +29,7 @@ use crate::log_directory::{assert_damage, flip, log, positions, segment, verify}
 
 const BEFORE_THE_OPEN_ONE: &str = "0 committed 1\n3 committed 2\n";
 
-fn unpack(name: &str) -> TempDir {
+pub(crate) fn unpack(name: &str) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
     let mut tar = Command::new("tar");

@@ -9,6 +9,7 @@ use corelog_harness::{Cluster, holds_in_time, until};
 use super::Site;
 use crate::harness::console::Console;
 use crate::harness::{Running, corelog};
+use crate::transactions_fixture::unpack;
 
 #[test]
 fn a_source_that_lost_its_tail_stops_the_mirror_for_good() {
@@ -252,4 +253,25 @@ fn a_promotion_waits_for_records_that_only_the_sources_leader_has() {
     follower.resume();
     target.run(&promote);
     assert_eq!(target.records("orders"), "0:0:a 0:1:b");
+}
+
+#[test]
+fn a_promotion_warns_of_a_source_that_may_be_too_old_to_reveal_such_records() {
+    let (mut source, target) = (Site::start(&[]), Site::start(&[]));
+    let data = source.dir.path().join("data");
+    source.broker.kill();
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(unpack("clean").path(), &data).unwrap();
+    source.broker.start_again();
+    source.run("topic create before after");
+    let _copier = target.mirror(&source, "--topic=before|after");
+    let warning = |topic| {
+        source.produce(topic, "a");
+        target.until_copied(&source, topic);
+        let promote = format!("mirror promote {topic} --idle=0s {}", source.as_source);
+        target.json(&promote)[0]["warning"].to_string()
+    };
+    assert!(warning("before").contains("acks=1"));
+    source.run("cluster upgrade --finalize --yes");
+    assert!(!warning("after").contains("acks=1"));
 }

@@ -24,6 +24,10 @@ use crate::args::{Format, Global, UsageError};
 use crate::confirmation;
 use crate::output::{self, TextWriter};
 
+const OLD_SOURCE: &str = "it may lack records of acks=1 that the source has not replicated, which \
+    Corelog below feature level 4 may not reveal: keep `corelog mirror run` running until all of the \
+    source's replicas are in sync, and then check `corelog mirror status`";
+
 /// What happened to one topic.
 #[derive(Default, Serialize)]
 struct Outcome {
@@ -61,7 +65,7 @@ pub(super) async fn promote(
     let admin = connect(global).await?;
     let snapshot = choose(&admin, &arguments.chosen).await?;
     let ready = readiness::wait(&source, &admin, &snapshot, arguments, global.format).await;
-    let mut groups = ready.context("nothing was promoted")?;
+    let mut differences = ready.context("nothing was promoted")?;
     let mut outcomes = make_writable(&admin, &snapshot).await?;
     for (outcome, mirror) in outcomes
         .iter_mut()
@@ -69,17 +73,22 @@ pub(super) async fn promote(
         .filter(|it| !it.0.already_promoted)
     {
         outcome.lag = Some(0);
-        outcome.moved_groups = groups
+        outcome.moved_groups = differences
             .moved
             .remove(mirror.name.as_str())
             .unwrap_or_default();
-        outcome.stale_groups = groups
+        outcome.stale_groups = differences
             .stale
             .remove(mirror.name.as_str())
             .unwrap_or_default();
-        outcome.warning = snapshot
+        let outdated = snapshot
             .problem_of(mirror)
             .map(|(_, it)| format!("its settings and ACLs may be outdated: {}", it.what));
+        let old_source = differences
+            .may_lack_unreplicated
+            .then(|| OLD_SOURCE.to_owned());
+        let warnings = outdated.into_iter().chain(old_source);
+        outcome.warning = warnings.reduce(|first, second| format!("{first}; {second}"));
     }
     print(&outcomes, global.format)
 }

@@ -23,11 +23,12 @@ use crate::output;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const NOTICE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The groups whose offsets differ from the source's.
+/// How the mirrors' group offsets and records may still differ from the source's.
 #[derive(Default)]
-pub(super) struct DifferentGroups {
+pub(super) struct Differences {
     pub(super) moved: GroupsByTopic,
     pub(super) stale: GroupsByTopic,
+    pub(super) may_lack_unreplicated: bool,
 }
 
 /// An error that waiting does not cure.
@@ -52,7 +53,7 @@ struct Readiness<'a> {
     /// The groups whose offsets were copied since the mirrors became complete. With many
     /// transactional groups, all are hardly ever stable at once.
     copied_groups: HashMap<String, Vec<Arc<str>>>,
-    different: DifferentGroups,
+    differences: Differences,
 }
 
 /// Returns once the mirrors have all of their source's records and group offsets.
@@ -62,7 +63,7 @@ pub(super) async fn wait(
     snapshot: &Snapshot,
     arguments: &PromoteArguments,
     format: Format,
-) -> anyhow::Result<DifferentGroups> {
+) -> anyhow::Result<Differences> {
     let mirrors = snapshot
         .mirrors
         .iter()
@@ -78,10 +79,10 @@ pub(super) async fn wait(
         },
         arguments,
         copied_groups: HashMap::new(),
-        different: DifferentGroups::default(),
+        differences: Differences::default(),
     };
     if readiness.mirrors.is_empty() {
-        return Ok(readiness.different);
+        return Ok(readiness.differences);
     }
     check_not_stopped(snapshot, &readiness.mirrors)?;
     let mut reason = anyhow!("the source or this cluster does not answer");
@@ -105,7 +106,7 @@ pub(super) async fn wait(
         Ok(())
     };
     match timeout(arguments.timeout, polling).await {
-        Ok(result) => result.map(|()| readiness.different),
+        Ok(result) => result.map(|()| readiness.differences),
         Err(_) => Err(reason).context(format!("the timeout of {:?} has passed", arguments.timeout)),
     }
 }
@@ -127,6 +128,7 @@ impl Readiness<'_> {
             self.copied_groups.clear();
             return Err(error);
         }
+        self.differences.may_lack_unreplicated = self.source.may_hide_log_end().await?;
         self.copy_groups().await?;
         let snapshot = Snapshot::take(self.admin, Some(self.snapshot)).await?;
         check_not_stopped(&snapshot, &self.mirrors)?;
@@ -224,7 +226,7 @@ impl Readiness<'_> {
             require_stable: true,
         };
         if self.copied_groups.is_empty() {
-            self.different.moved.clear();
+            self.differences.moved.clear();
         }
         let mut listed = self.source.groups().await;
         if let Some(error) = listed.error {
@@ -235,7 +237,7 @@ impl Readiness<'_> {
             .retain(|it| !self.copied_groups.contains_key(&it.id));
         let mut copied = copy.run(listed.groups).await;
         for (topic, groups) in copied.moved {
-            self.different
+            self.differences
                 .moved
                 .entry(topic)
                 .or_default()
@@ -245,7 +247,7 @@ impl Readiness<'_> {
         if let Some((_, error)) = copied.failed.pop() {
             return Err(error);
         }
-        self.different.stale = copy.stale(&self.copied_groups).await?;
+        self.differences.stale = copy.stale(&self.copied_groups).await?;
         Ok(())
     }
 }

@@ -19,6 +19,7 @@ const FETCH_BY_ID: i16 = 13;
 /// Everything that the source is ever asked. FindCoordinator is absent, because it can create
 /// `__consumer_offsets`.
 pub(super) enum Request<'a> {
+    Features,
     /// Of these topics, or of all.
     Metadata(Option<&'a [&'a str]>),
     FetchByName(FetchRequest<'a>),
@@ -74,6 +75,14 @@ impl Connection {
         request: &Request<'_>,
     ) -> Result<KafkaResponse, SourceError> {
         match request {
+            Request::Features => {
+                let request = ApiVersionsRequest {
+                    client_software_name: "corelog",
+                    client_software_version: env!("CARGO_PKG_VERSION"),
+                    ..Default::default()
+                };
+                self.send(KafkaApi::ApiVersions, 3, &request).await
+            }
             Request::Metadata(names) => {
                 let topics = names.map(|names| {
                     names

@@ -9,8 +9,8 @@ use corelog_protocol::kafka::messages::describe_configs::{
 };
 use corelog_protocol::kafka::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use corelog_protocol::kafka::messages::{
-    DescribeConfigsRequest, DescribeConfigsResponse, DescribeLogDirsResponse, ListOffsetsRequest,
-    ListOffsetsResponse,
+    ApiVersionsResponse, DescribeConfigsRequest, DescribeConfigsResponse, DescribeLogDirsResponse,
+    ListOffsetsRequest, ListOffsetsResponse,
 };
 use futures_util::future::LocalBoxFuture;
 
@@ -25,6 +25,8 @@ const DEFAULT_CONFIG: i8 = 5;
 /// Values of `ListOffsetsRequest.ReplicaId`.
 const CONSUMER: i32 = -1;
 const DEBUGGING_CONSUMER: i32 = -2;
+/// From this feature level on, all brokers of a Corelog cluster know [`DEBUGGING_CONSUMER`].
+const LOG_END_LEVEL: i16 = 4;
 
 #[derive(Clone, Copy)]
 pub enum OffsetSpec {
@@ -94,6 +96,18 @@ impl Source {
             Offset::from_sentinel(found.offset).ok_or(SourceError::Invalid("no offset"))
         });
         Ok(offsets.collect())
+    }
+
+    /// Whether a broker may answer [`OffsetSpec::LogEnd`] with the high watermark.
+    pub fn may_hide_log_end(&self) -> LocalBoxFuture<'_, Result<bool, SourceError>> {
+        Box::pin(async move {
+            let response = self.call_any(&Request::Features).await?;
+            let response: ApiVersionsResponse<'_> = response.decode()?;
+            check(KafkaApi::ApiVersions, response.error_code)?;
+            let mut features = response.finalized_features.iter();
+            Ok(features
+                .any(|it| it.name == "corelog.version" && it.max_version_level < LOG_END_LEVEL))
+        })
     }
 
     /// Returns a result for each of `topics`, in their order. A topic takes about 10 KiB, so ask for
