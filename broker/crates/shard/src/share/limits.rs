@@ -11,6 +11,7 @@ use corelog_protocol::ErrorCode;
 use corelog_runtime::remote::{self, ReplySender};
 use corelog_runtime::{Permit, Semaphore, spawn};
 use corelog_types::ApiError;
+use futures_util::future::Either;
 
 /// About the memory that a session takes for a partition, and that the partition's leader takes for
 /// the session.
@@ -52,6 +53,8 @@ struct Usage {
     held: RefCell<Permit>,
     /// Sessions get half of the limit, so that they leave memory for their share-partitions.
     for_sessions: Semaphore,
+    /// Allows one batch of dead letters beyond the limit.
+    extra_batch: Semaphore,
 }
 
 /// A part of a session's memory. It counts on the shard that has granted it, until its last clone
@@ -76,6 +79,7 @@ impl ShareMemory {
             used: Cell::new(0),
             held: RefCell::new(nothing),
             for_sessions: Semaphore::new(limit / 2),
+            extra_batch: Semaphore::new(1),
         }))
     }
 
@@ -111,6 +115,18 @@ impl ShareMemory {
         spawn(hold).detach();
         Some(SessionPermit {
             _release: Arc::new(release),
+        })
+    }
+
+    /// Leaves the reserve to locks. One batch at a time needs no memory, because the runs of waiting
+    /// dead letters may hold all of it.
+    pub(super) fn admit_dead_letters(
+        &self,
+        bytes: usize,
+    ) -> Result<Either<MemoryPermit, Permit>, ApiError> {
+        self.admit(bytes).map(Either::Left).or_else(|error| {
+            let extra = self.0.extra_batch.try_acquire(1);
+            extra.map(Either::Right).ok_or(error)
         })
     }
 

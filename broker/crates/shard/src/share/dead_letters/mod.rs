@@ -180,7 +180,7 @@ impl SharePartitionLeader {
         letters: &mut Vec<DeadLetters>,
     ) -> Result<(), ApiError> {
         let bytes = letters.capacity() * size_of::<DeadLetters>();
-        let mut memory = self.groups().memory.take(bytes)?;
+        let memory = self.groups().memory.admit_dead_letters(bytes)?;
         let (partition, max_bytes) = self.dead_letter_partition(topic).await?;
         let mut records = FetchedData::Empty;
         if self.config.borrow().dead_letter_copy_record {
@@ -192,7 +192,9 @@ impl SharePartitionLeader {
         let (batch, end) = DeadLetterBatch::build(self, letters, records, max_bytes);
         keep_below(letters, end);
         letters.shrink_to_fit();
-        memory.resize(size_of_val(&**letters) + batch.len())?;
+        drop(memory);
+        let bytes = size_of_val(&**letters) + batch.len();
+        let _memory = self.groups().memory.admit_dead_letters(bytes)?;
         AppendDeadLetters { partition, batch }
             .send(&self.router)
             .await

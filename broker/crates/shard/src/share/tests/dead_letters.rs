@@ -85,3 +85,19 @@ fn dead_letters_for_an_unusable_topic_are_dropped_and_counted() {
         });
     }
 }
+
+#[test]
+fn dead_letters_are_appended_when_no_memory_is_free() {
+    simulate(async |broker| {
+        broker.set_led(TARGET, false).await;
+        let _member = reject(broker, DEAD_LETTERS.name, &[b"a", &[0; 1200], &[0; 1300]]).await;
+        sleep(SECOND).await;
+        let memory = &broker.shards[owner_of(FIRST)].0.share_groups.memory;
+        let _taken = memory.take(memory.limit() - memory.used()).unwrap();
+        broker.set_led(TARGET, true).await;
+        broker.wait_for_metric("share_dead_letters", 2).await;
+        assert_eq!(letters(broker).await, [(1, Some(1200)), (2, Some(1300))]);
+        let _only = memory.admit_dead_letters(1).unwrap();
+        assert!(memory.admit_dead_letters(1).is_err());
+    });
+}
