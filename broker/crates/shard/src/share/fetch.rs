@@ -261,6 +261,8 @@ fn code_for_clients(code: ErrorCode) -> ErrorCode {
         | ErrorCode::UnknownServerError => code,
         // The application must learn of these.
         ErrorCode::CorruptMessage | ErrorCode::GroupIdNotFound => code,
+        // The start offset was not stored. Java's consumer warns of this code, and fetches again.
+        ErrorCode::GroupMaxSizeReached => ErrorCode::UnknownServerError,
         _ => ErrorCode::KafkaStorageError,
     }
 }

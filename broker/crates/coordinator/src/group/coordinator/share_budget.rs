@@ -4,8 +4,9 @@
 //! [`RUNS_BYTES_GUARANTEED`]. So only the acquisition of new records raises its charge. When memory
 //! is low, leaders are told to acquire new records only within that guarantee.
 //!
-//! **Invariant:** a command that raises no charge is never refused. So a leader that has loaded its
-//! state while memory is low can always write it, even if replayed groups exceed the limit.
+//! **Invariant:** a load or write that raises no charge is never refused. So a leader that has
+//! loaded its state while memory is low can always write it, even if replayed groups exceed the
+//! limit.
 
 use std::time::Duration;
 
@@ -69,7 +70,8 @@ impl Group {
         GROUP_BYTES + self.offsets.topic_count() * TOPIC_BYTES + partitions
     }
 
-    /// The most by which the command raises [`Group::share_state_bytes`].
+    /// The most by which the command raises [`Group::share_state_bytes`]. A subscription counts with
+    /// the loads that follow it: if those were refused, `latest` would skip a running member's records.
     fn share_state_growth(&self, command: &ShareCommand, topics: &Topics) -> isize {
         let mut bytes = match &self.members {
             Members::Share(_) => 0,
@@ -89,6 +91,13 @@ impl Group {
             }
         };
         match command {
+            ShareCommand::Heartbeat(it) if it.member_epoch != ShareHeartbeat::LEAVE => {
+                let names = it.subscribed_topic_names.iter().flatten();
+                let new = names.filter(|name| !self.offsets.has_topic(name));
+                for topic in new.filter_map(|name| topics.get(name)) {
+                    bytes += TOPIC_BYTES + topic.partitions as usize * PARTITION_BYTES;
+                }
+            }
             ShareCommand::Load(load) => add(load.partition),
             ShareCommand::AlterOffsets(starts) => starts.iter().for_each(|it| add(it.partition)),
             ShareCommand::Write(write) => {
@@ -111,9 +120,9 @@ fn check_memory(
 ) -> Result<FreeMemory, ShareError> {
     let (limit, used) = (scope.config.share_memory_bytes, scope.budget.used.get());
     let state_bytes = used.share_state.saturating_add_signed(state_growth);
-    let is_low_for_state = state_bytes + RUNS_BYTES_MAX.max(limit / 4) > limit;
+    let is_low = |bytes: usize| bytes + RUNS_BYTES_MAX.max(limit / 4) > limit;
     let (now, next_warning) = (scope.context.now, &scope.budget.next_share_warning);
-    if is_low_for_state && next_warning.get() <= Some(now) {
+    if is_low(used.share_state) && next_warning.get() <= Some(now) {
         next_warning.set(Some(now + WARNING_INTERVAL));
         tracing::warn!(
             "share groups get fewer records at a time, because their state takes {} of {limit} \
@@ -135,7 +144,7 @@ fn check_memory(
     };
     Ok(FreeMemory {
         member_bytes: member_limit.saturating_sub(used.share_members),
-        is_low_for_state,
+        is_low_for_state: is_low(state_bytes),
     })
 }
 

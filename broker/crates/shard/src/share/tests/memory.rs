@@ -158,3 +158,16 @@ fn each_write_tells_the_leader_whether_memory_is_low() {
         assert_eq!(fetched, [(129, 999, 1)]);
     });
 }
+
+#[test]
+fn a_member_is_told_that_a_start_offset_finds_no_memory() {
+    simulate(async |broker| {
+        let mut member = member_with_large_batch(broker).await;
+        member.accept(7, 7).await.unwrap();
+        let groups = fill_coordinator(broker).await;
+        let mut other = broker.member(&[partition_of(&DEAD_LETTERS, 0)]);
+        assert_eq!(other.fetch_error().await, ErrorCode::UnknownServerError);
+        delete_groups(broker, groups).await;
+        assert_eq!(other.fetch(1, SECOND).await, []);
+    });
+}

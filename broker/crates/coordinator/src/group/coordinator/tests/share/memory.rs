@@ -18,7 +18,12 @@ impl Fixture {
 
     /// Creates the groups `0`, `1` and so on, without members or offsets, until one is refused.
     fn fill_with_empty_groups(&mut self) -> CoordinatorError {
-        let beat = |epoch| Command::Share(ShareCommand::Heartbeat(heartbeat("a", epoch)));
+        let beat = |epoch| {
+            Command::Share(ShareCommand::Heartbeat(ShareHeartbeat {
+                subscribed_topic_names: Some(vec!["missing".to_owned()]),
+                ..heartbeat("a", epoch)
+            }))
+        };
         let mut create = |id: &str| self.ask(id, beat(0)).and_then(|_| self.ask(id, beat(-1)));
         (0..100)
             .find_map(|id| create(&id.to_string()).err())
@@ -134,4 +139,20 @@ fn members_and_their_assignments_are_limited() {
     assert_eq!(fixture.share_heartbeat("a", epoch), Err(UnknownMemberId));
     fixture.advance_clock(SESSION);
     assert_eq!(fixture.coordinator.budget.used.get().share_members, 0);
+}
+
+#[test]
+fn a_member_is_refused_a_new_topic_whose_state_would_not_fit() {
+    let mut fixture = Fixture::with_little_memory();
+    let join = Command::Share(ShareCommand::Heartbeat(heartbeat("a", 0)));
+    let (names, bytes) = (fixture.names(), fixture.state_bytes());
+    fixture.resize_topic(111);
+    let refusal = fixture.ask("new", join.clone()).unwrap_err();
+    assert_eq!(refusal.code(), GroupMaxSizeReached);
+    assert_eq!((fixture.names(), fixture.state_bytes()), (names, bytes));
+    fixture.resize_topic(110);
+    fixture.ask("new", join.clone()).unwrap();
+    fixture.resize_topic(200);
+    fixture.ask("new", join.clone()).unwrap_err();
+    fixture.ask(GROUP, join).unwrap();
 }
