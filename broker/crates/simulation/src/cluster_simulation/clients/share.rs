@@ -109,6 +109,21 @@ pub(crate) async fn reset(client: &mut Client, offsets: &[ShareStartOffset]) -> 
     error.get()
 }
 
+/// Creates other groups with these offsets, until the coordinator has no memory for another.
+pub(crate) async fn fill_coordinator(client: &mut Client, offsets: &[ShareStartOffset]) {
+    let mut request = request_for(ShareGroupsAction::ResetOffsets);
+    request.start_offsets = offsets.to_vec();
+    for number in 0..1000 {
+        request.groups = vec![number.to_string()];
+        let call = (Target::Group(GROUP), &request, &[][..]);
+        let response = client.call(UNLIMITED_TRIES, call, error_of).await.unwrap();
+        if error_of(&response.message) == ErrorCode::GroupMaxSizeReached {
+            return;
+        }
+    }
+    panic!("no group is refused");
+}
+
 /// Asks once, and returns whether the cluster has that feature level.
 pub(crate) async fn finalize_upgrade(client: &mut Client, level: u16) -> bool {
     let request = FinalizeUpgradeRequest {

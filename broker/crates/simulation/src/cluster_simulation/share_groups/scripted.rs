@@ -1,9 +1,11 @@
 //! Scripted sessions on one partition. In the end its leader is killed, and ordinary members empty
 //! the queue, so that the model sees what was stored.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_config::ByteSize;
 use corelog_coordinator::share::canary::{Canary, plant};
 use corelog_metadata::OFFSETS_TOPIC;
 use corelog_protocol::native::ShareStartOffset;
@@ -12,7 +14,7 @@ use corelog_runtime::sleep;
 use futures_util::future::join;
 
 use super::super::clients::client::Client;
-use super::super::clients::{admin, moves, share};
+use super::super::clients::{admin, inspector, moves, share};
 use super::super::cluster::Cluster;
 use super::super::model::{ExitKind, PartitionId};
 use super::super::plan::{Node, Plan, id_of, node_of};
@@ -43,6 +45,15 @@ fn one_broker() -> Plan {
 
 fn three_brokers() -> Plan {
     Plan::dedicated_controllers().with_share_group(ShareSettings::PLAIN)
+}
+
+fn least_memory() -> Plan {
+    let mut plan = three_brokers().with_share_group(ShareSettings {
+        max_locks: 4_000,
+        ..ShareSettings::PLAIN
+    });
+    plan.memory = ByteSize::mib(16);
+    plan
 }
 
 /// Declares a test for each scenario, with its canary and a fragment of the expected failure.
@@ -79,6 +90,7 @@ scenarios! {
     a_diverged_leader_skips_none_of_its_records: the_first_leader_returns, three_brokers;
     a_reset_skips_no_record_of_an_unclean_leader: records_below_a_reset_are_lost, three_brokers;
     a_reset_survives_a_clean_election: the_leader_changes_around_a_reset, three_brokers;
+    a_queue_survives_kills_at_the_limit_of_stored_state: the_coordinator_is_full, least_memory;
 }
 
 /// The broker's locks are half as long as the model believes.
@@ -256,6 +268,46 @@ async fn the_leader_changes_around_a_reset(script: &Script) {
     script.expect_start(2 * RECORDS, RECORDS).await;
 }
 
+/// The state of many locked records is refused. They then come in parts whose state always fits.
+async fn the_coordinator_is_full(script: &Script) {
+    const TOTAL: usize = RECORDS + 3_000;
+    let (cluster, mut client) = (&script.cluster, Client::new(&script.cluster));
+    script.place(JOBS, &[A, B, C]).await;
+    script.place(OFFSETS_TOPIC, &[C, B, A]).await;
+    for _ in (RECORDS..TOTAL).step_by(100) {
+        script.produce_batch(100).await;
+    }
+    let mut session = script.acquire(TOTAL).await;
+    let start = ShareStartOffset::new(JOBS.to_owned(), script.partition_id.1, Offset::ZERO);
+    share::fill_coordinator(&mut client, &[start]).await;
+    session.connection.timeout = Duration::from_secs(15);
+    let result = try_acknowledge(&mut session, 1, Accept).await;
+    assert!(result.is_some_and(ErrorCode::is_retriable), "{result:?}");
+    let mut accepted = 0;
+    for (killed, goal) in [(C, TOTAL / 2), (A, TOTAL)] {
+        cluster.end(killed, ExitKind::Kill);
+        cluster.start(killed);
+        let waits_for = RefCell::default();
+        sleep(DELAY).await;
+        within(
+            cluster,
+            "a restart",
+            inspector::until_healthy(&mut client, &waits_for),
+        )
+        .await;
+        while accepted < goal {
+            let mut session = script.acquire(1).await;
+            let held = session.held();
+            assert_eq!(held[0].offset, Offset::new(accepted as i64));
+            assert!(held.len() <= 128);
+            for part in held.chunks(50) {
+                script.acknowledge(&mut session, part.len(), Accept).await;
+            }
+            accepted += held.len();
+        }
+    }
+}
+
 pub(super) struct Script {
     cluster: Rc<Cluster>,
     queue: Rc<Queue>,
@@ -319,9 +371,13 @@ impl Script {
     }
 
     async fn produce(&self) {
+        self.produce_batch(RECORDS).await;
+    }
+
+    async fn produce_batch(&self, records: usize) {
         let mut client = Client::new(&self.cluster);
         within(&self.cluster, "an acknowledged produce", async {
-            while !share::produce(&mut client, self.partition_id, RECORDS, Acks::All).await {}
+            while !share::produce(&mut client, self.partition_id, records, Acks::All).await {}
         })
         .await;
     }
