@@ -29,6 +29,7 @@ function lagTab({ group, members, partitions }) {
   const unread = partitions.rows.flatMap((it) => it.next_unread_at ?? []);
   const oldest = unread.length ? Math.min(...unread) : null;
   const isShare = group.kind === "share";
+  const pending = isShare ? "unfinished" : "unread";
   /** @param {GroupPartition} it */
   const client = (it) =>
     it.client_id == null ? quiet(members ? "unassigned" : UNKNOWN) : visible(it.client_id);
@@ -44,13 +45,13 @@ function lagTab({ group, members, partitions }) {
     },
     { title: "End offset", kind: "number", cell: (it) => count(it.end) },
     { title: "Lag", kind: "number", cell: (it) => count(it.lag) },
-    { title: "Next unread record", kind: "number", cell: nextUnread },
+    { title: `Next ${pending} record`, kind: "number", cell: nextUnread },
   ]);
   return [
     tiles([
       ["Lag", count(group.lag), trend(group)],
       [
-        partitions.rows.length < partitions.total ? "Oldest unread on this page" : "Oldest unread record",
+        `Oldest ${pending} ${partitions.rows.length < partitions.total ? "on this page" : "record"}`,
         group.lag === "0" ? "none" : time(oldest),
         age(oldest),
       ],
@@ -59,7 +60,9 @@ function lagTab({ group, members, partitions }) {
     historySection("History", { of: "group", name: group.group }, [
       { title: "Lag, in records", lines: { lag: "" }, format: compact },
     ]),
-    partitions.total ? [list, pager(partitions)] : empty("No committed offsets are known."),
+    partitions.total
+      ? [list, pager(partitions)]
+      : empty(`No ${isShare ? "start" : "committed"} offsets are known.`),
   ];
 }
 
@@ -79,17 +82,19 @@ function committedOffset({ committed, start }) {
 }
 
 /** @param {GroupDescription} description */
-function membersTab({ members, members_error }) {
+function membersTab({ group, members, members_error }) {
   if (members_error) return callout("bad", sentence(members_error));
   if (!members?.length) return empty("This group has no members.");
+  /** @type {import("../parts/table.js").Column<(typeof members)[number]>} */
+  const instanceId = {
+    title: "Instance id",
+    cell: (it) => (it.instance_id == null ? quiet("none") : visible(it.instance_id)),
+  };
   return table({ label: "Members", rows: members, key: (it) => it.member_id }, [
     { title: "Client", cell: (it) => visible(it.client_id) },
     { title: "Host", cell: (it) => visible(it.client_host) },
     { title: "Member id", kind: "wide", cell: (it) => visible(it.member_id) },
-    {
-      title: "Instance id",
-      cell: (it) => (it.instance_id == null ? quiet("none") : visible(it.instance_id)),
-    },
+    ...(group.kind === "share" ? [] : [instanceId]),
     { title: "Partitions", kind: "number", cell: (it) => count(it.partitions) },
   ]);
 }

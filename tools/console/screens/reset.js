@@ -19,7 +19,9 @@ export function resetTab({ group, topics }) {
     { label: "Time", chosen: byTime, choose: () => amend({ to: thisHour() }) },
   ];
   const content = topic
-    ? loaded(resource("group/reset", { name: group.group, topic, to, after }), (plan) => preview(topic, plan))
+    ? loaded(resource("group/reset", { name: group.group, topic, to, after }), (plan) =>
+        preview(group, topic, plan),
+      )
     : empty("Choose a topic to preview a reset of its offsets. The console changes nothing.");
   return html`
     <div class="toolbar">
@@ -30,8 +32,8 @@ export function resetTab({ group, topics }) {
     ${content}`;
 }
 
-/** @param {string} topic @param {ResetPlan} plan */
-function preview(topic, plan) {
+/** @param {Group} group @param {string} topic @param {ResetPlan} plan */
+function preview(group, topic, plan) {
   const instruction = plan.members ? `stop the group's ${plural(plan.members, "member")}, then run` : "run";
   return [
     tiles([
@@ -47,6 +49,12 @@ function preview(topic, plan) {
         plan.uncommitted ? `${count(plan.uncommitted)} more get their first offset` : null,
       ],
     ]),
+    group.kind === "share"
+      ? callout("plain", [
+          "These figures compare start offsets. A reset also forgets which later records are finished, ",
+          "so the group gets every record from the new offset on.",
+        ])
+      : nothing,
     callout(plan.members ? "warn" : "plain", [
       `This is a preview. To apply it, ${instruction}:`,
       command(plan.command),
@@ -54,7 +62,7 @@ function preview(topic, plan) {
     table({ label: "New offsets", rows: plan.partitions.rows, key: (it) => it.partition }, [
       { title: "Partition", cell: ({ partition, offset }) => partitionLink({ topic, partition }, offset) },
       {
-        title: "Committed",
+        title: group.kind === "share" ? "Start offset" : "Committed",
         kind: "number",
         cell: (it) => (it.committed ? count(it.committed) : quiet("none")),
       },

@@ -1,12 +1,15 @@
 // Real brokers and a real console, on ports that the system picks.
 
-import { spawn } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
+import { promisify } from "node:util";
 import kafkajs from "kafkajs";
+
+const CORELOG = process.env.CORELOG ?? "corelog";
 
 /** @type {(() => unknown)[]} */
 const cleanups = [];
@@ -25,7 +28,7 @@ export async function cleanUp() {
  * @param {string[]} args
  */
 async function corelog(...args) {
-  const child = spawn(process.env.CORELOG ?? "corelog", [...args, "--format=json"], {
+  const child = spawn(CORELOG, [...args, "--format=json"], {
     stdio: ["ignore", "pipe", "inherit"],
   });
   const exited = once(child, "exit");
@@ -63,6 +66,8 @@ export async function startCluster(brokers, settings = []) {
     url: (await startConsole()).url,
     /** @type {{id: number, pid: number}[]} */
     brokers: started.brokers,
+    /** @param {string} command The arguments of `corelog`, separated by spaces. */
+    run: (command) => promisify(execFile)(CORELOG, [...command.split(" "), `--brokers=${started.native}`]),
     /** @param {string} topic @param {import("kafkajs").Message[]} messages */
     async createTopic(topic, messages, numPartitions = 1) {
       await admin.createTopics({ topics: [{ topic, numPartitions }] });

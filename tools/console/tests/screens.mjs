@@ -22,6 +22,9 @@ const SCREENS = {
   group: ["groups?name=billing", " ago"],
   members: ["groups?name=shipping&tab=members", "127.0.0.1"],
   reset: ["groups?name=billing&tab=reset&topic=orders", "30 records"],
+  "share-group": ["groups?name=workers", "Oldest unfinished record"],
+  "share-members": ["groups?name=workers&tab=members", "worker-2"],
+  "share-reset": ["groups?name=workers&tab=reset&topic=jobs", "12 records"],
   transactions: ["transactions?hanging=true", "No transaction hangs"],
   cores: ["cores", "Broker 3, core 0"],
 };
@@ -86,6 +89,24 @@ export async function testScreens({ url }) {
         options,
       ));
   }
+
+  await test("a share group has start offsets, and several members for a partition", () =>
+    withTab(url, async (tab) => {
+      const column = (/** @type {string} */ title) => tab.locator(`[data-title="${title}"]`);
+      await visit(tab, "groups?find=workers");
+      await expectTexts(column("Type"), ["share"]);
+      await visit(tab, "groups?name=workers");
+      await expectTexts(column("Members"), ["2"]);
+      await expectTexts(column("Start offset"), ["12"]);
+      await expectTexts(column("Lag"), ["38"]);
+      await visit(tab, "groups?name=workers&tab=members");
+      await expectTexts(column("Partitions"), ["1", "1"]);
+      await expectTexts(column("Instance id"), []);
+      await visit(tab, "groups?name=workers&tab=reset&topic=jobs&to=latest");
+      await see(tab, "stop the group's 2 members");
+      await expectTexts(column("Start offset"), ["12"]);
+      await expectTexts(column("New offset"), ["50"]);
+    }));
 
   await test("the keyboard leads from the overview to a record", () =>
     withTab(url, async (tab) => {
