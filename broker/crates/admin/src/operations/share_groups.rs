@@ -55,13 +55,13 @@ pub(crate) async fn describe_offsets(
             .is_none_or(|named| named.contains(&*it.topic))
             && access.may_describe_topic(&it.topic)
     });
-    let partitions = offsets.iter().map(|it| it.partition).collect();
+    let partitions = offsets
+        .iter()
+        .map(|it| (it.partition, it.leader_epoch))
+        .collect();
     let logs = access.router().log_offsets(partitions).await;
     let progress = offsets.into_iter().zip(logs).map(|(offset, log)| {
-        // Retention may have passed the start offset of a group without members.
-        let lag = log
-            .ok()
-            .and_then(|log| Some(offset.lag(log.end)?.min(log.end.distance_from(log.start))));
+        let lag = log.ok().and_then(|log| log.lag_of(&offset));
         Progress { offset, lag }
     });
     Ok(progress.collect())
@@ -134,7 +134,7 @@ impl<'a> OffsetReset<'a> {
     async fn find_leader_epochs(&mut self) -> Result<(), ApiError> {
         let named = self.offsets.iter_mut().zip(&self.topics);
         let starts = Vec::from_iter(named.filter(|(it, _)| it.offset > Offset::ZERO));
-        let partitions = starts.iter().map(|(it, _)| it.partition).collect();
+        let partitions = starts.iter().map(|(it, _)| (it.partition, None)).collect();
         let logs = self.access.router().log_offsets(partitions).await;
         for ((start, topic), log) in starts.into_iter().zip(logs) {
             let log = log.map_err(|error| {

@@ -290,9 +290,9 @@ mod tests {
             json!({"coordinator_log": partition, "writes": [["a", write]]}),
         );
         assert_kept::<<WriteShareStates as Call>::Answer>(json!([{"Ok": false}]));
-        assert_kept::<ListLogOffsets>(json!({"partitions": [partition]}));
+        assert_kept::<ListLogOffsets>(json!({"partitions": [[partition, 4]]}));
         assert_kept::<<ListLogOffsets as Call>::Answer>(
-            json!([{"Ok": {"start": 8, "end": 9, "leader_epoch": 5}}]),
+            json!([{"Ok": {"start": 8, "end": 9, "epoch_end": 8, "leader_epoch": 5}}]),
         );
 
         let sent =

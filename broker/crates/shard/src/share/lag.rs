@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use corelog_coordinator::group::share::ShareOffset;
 use corelog_peer::Call;
 use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, OffsetQuery, RouteHint};
 use corelog_replica::partition::{ListOffsetsCommand, OffsetSpec, ReadFrom};
@@ -21,16 +22,31 @@ const SCRAPE_TIMEOUT: Duration = Duration::from_millis(750);
 /// A partition's log, as its confirmed leader reports it.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct LogOffsets {
-    pub start: Offset,
+    start: Offset,
     /// The high watermark.
-    pub end: Offset,
+    end: Offset,
+    /// Where the epoch of the query ends, if the leader's is newer.
+    epoch_end: Option<Offset>,
     pub leader_epoch: LeaderEpoch,
 }
+
+impl LogOffsets {
+    /// `None` if the state cannot be read. Until a member fetches, the stored state reflects
+    /// neither retention nor an unclean election.
+    pub fn lag_of(&self, stored: &ShareOffset) -> Option<i64> {
+        let of_later_epochs = self.epoch_end.map_or(0, |it| self.end.distance_from(it));
+        let lag = stored.lag(self.end)?.max(of_later_epochs);
+        Some(lag.min(self.end.distance_from(self.start)))
+    }
+}
+
+/// A partition, and the leader epoch of a group's stored state.
+type LogQuery = (TopicPartition, Option<LeaderEpoch>);
 
 /// Asks a broker for the [`LogOffsets`] of partitions that it leads.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct ListLogOffsets {
-    partitions: Vec<TopicPartition>,
+    partitions: Vec<LogQuery>,
 }
 
 impl Call for ListLogOffsets {
@@ -40,21 +56,28 @@ impl Call for ListLogOffsets {
 
 impl ListLogOffsets {
     pub(super) async fn execute(&self, router: &Router) -> <Self as Call>::Answer {
-        let commands = self.partitions.iter().map(|&topic_partition| {
-            Ok(ListOffsetsCommand {
-                topic_partition,
-                leader_epoch: None,
-                isolation: IsolationLevel::ReadUncommitted,
-                query: OffsetSpec::Listed(OffsetQuery::Latest),
-            })
-        });
-        let outcomes = router.list_offsets(ReadFrom::Leader, commands.collect(), now());
-        let results = outcomes.await.into_iter().map(|outcome| {
-            outcome.result?;
-            let marks = outcome.marks.ok_or_else(no_response)?;
+        let mut commands = Vec::new();
+        for &(topic_partition, epoch) in &self.partitions {
+            let latest = OffsetSpec::Listed(OffsetQuery::Latest);
+            for query in [latest, epoch.map_or(latest, OffsetSpec::EpochEnd)] {
+                commands.push(Ok(ListOffsetsCommand {
+                    topic_partition,
+                    leader_epoch: None,
+                    isolation: IsolationLevel::ReadUncommitted,
+                    query,
+                }));
+            }
+        }
+        let outcomes = router.list_offsets(ReadFrom::Leader, commands, now()).await;
+        let pairs = outcomes.as_chunks().0.iter().zip(&self.partitions);
+        let results = pairs.map(|([latest, of_epoch], (_, epoch))| {
+            latest.result.clone()?;
+            let marks = latest.marks.ok_or_else(no_response)?;
+            let is_older = epoch.is_some_and(|it| it < marks.leader_epoch);
             Ok(LogOffsets {
                 start: marks.log_start_offset,
                 end: marks.high_watermark,
+                epoch_end: of_epoch.result.clone()?.offset.filter(|_| is_older),
                 leader_epoch: marks.leader_epoch,
             })
         });
@@ -85,19 +108,19 @@ impl Router {
     /// Asks the partitions' leaders, on any broker.
     pub fn log_offsets(
         &self,
-        partitions: Vec<TopicPartition>,
+        partitions: Vec<LogQuery>,
     ) -> LocalBoxFuture<'_, Vec<Result<LogOffsets, ApiError>>> {
         Box::pin(self.log_offsets_within(partitions, self.call_timeout()))
     }
 
     async fn log_offsets_within(
         &self,
-        partitions: Vec<TopicPartition>,
+        partitions: Vec<LogQuery>,
         max_wait: Duration,
     ) -> Vec<Result<LogOffsets, ApiError>> {
         let (image, here) = (self.image(), self.hint(self.shard_id()));
         let mut by_broker: Vec<(RouteHint, Vec<usize>)> = Vec::new();
-        for (index, id) in partitions.iter().enumerate() {
+        for (index, (id, _)) in partitions.iter().enumerate() {
             // This broker gives the error for a partition without a leader.
             let leader = self.shard.leader_of(&image, *id).unwrap_or(here);
             match by_broker.iter_mut().find(|it| it.0.broker == leader.broker) {
@@ -134,7 +157,7 @@ impl Router {
             if let Ok(Ok(found)) = timeout(deadline.duration_since(now()), offsets).await {
                 lags.left_out += found.left_out;
                 for (group, offsets) in found.groups {
-                    partitions.extend(offsets.iter().map(|it| it.partition));
+                    partitions.extend(offsets.iter().map(|it| (it.partition, it.leader_epoch)));
                     groups.push((group, offsets));
                 }
             }
@@ -148,12 +171,7 @@ impl Router {
                 .into_iter()
                 .zip(&mut logs)
                 .filter_map(|(offset, log)| {
-                    let log = log.ok()?;
-                    // The start offset passes deleted records only when a member fetches.
-                    let lag = offset
-                        .lag(log.end)?
-                        .min(log.end.distance_from(log.start))
-                        .unsigned_abs();
+                    let lag = log.ok()?.lag_of(&offset)?.unsigned_abs();
                     Some((offset.topic, offset.partition.partition, lag))
                 });
             lags.groups

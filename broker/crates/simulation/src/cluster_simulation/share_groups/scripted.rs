@@ -223,6 +223,7 @@ async fn accepted_records_are_lost(script: &Script) {
     cluster.start(B);
     script.produce().await;
     script.produce().await;
+    script.expect_lag(2 * RECORDS).await;
     let lost = cluster.model().first_lost_offset(script.partition_id, 0);
     assert_eq!(lost, Some(Offset::new(RECORDS as i64)));
 }
@@ -342,11 +343,26 @@ impl Script {
         .await;
     }
 
+    async fn expect_lag(&self, records: usize) {
+        let mut client = Client::new(&self.cluster);
+        let lag = within(&self.cluster, "the lag", async {
+            loop {
+                let described = share::describe(&mut client).await;
+                if let Some(lag) = described.first().and_then(|it| it.lag) {
+                    return lag;
+                }
+                pause(10..30).await;
+            }
+        });
+        assert_eq!(lag.await, records as u64);
+    }
+
     /// After a reset, checks that a member gets that many `records` from `offset` on.
     async fn expect_start(&self, offset: usize, records: usize) {
         let (offset, done_at) = (Offset::new(offset as i64), Some(self.cluster.world.age()));
         let reset = Reset { offset, done_at };
         self.queue.model().resets.insert(self.partition_id, reset);
+        self.expect_lag(records).await;
         let mut session = self.acquire(records).await;
         assert_eq!(session.held()[0].offset, offset);
         self.acknowledge(&mut session, records, Accept).await;
