@@ -28,6 +28,9 @@ const SNAPSHOT: &str = "metadata/snapshot";
 pub struct Assignment {
     /// The partitions with a replica on this broker, each with its directory name.
     pub here: BTreeMap<TopicPartition, String>,
+    /// Those of `here` that have replicas on other brokers too.
+    #[doc(hidden)]
+    pub replicated: BTreeSet<TopicPartition>,
     /// The partitions that are on other brokers only.
     pub elsewhere: BTreeSet<TopicPartition>,
     /// Deleted topics that a journal may still reference.
@@ -136,6 +139,9 @@ impl Assignment {
                 };
                 if partition.replicas.contains(&broker) {
                     assignment.here.insert(id, topic.partition_dir_name(index));
+                    if partition.replicas.len() > 1 {
+                        assignment.replicated.insert(id);
+                    }
                 } else {
                     assignment.elsewhere.insert(id);
                 }

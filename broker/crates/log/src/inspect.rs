@@ -237,6 +237,17 @@ impl Checkpoint {
         id: TopicPartition,
         place: &PartitionPlace,
     ) -> Result<Vec<u8>, String> {
+        Self::accept_with_dropped_tombstones(bytes, id, place, place.segment_base)
+    }
+
+    /// Like [`Checkpoint::accept`], which assumes that all closed segments have lost tombstones.
+    #[doc(hidden)]
+    pub fn accept_with_dropped_tombstones(
+        bytes: &[u8],
+        id: TopicPartition,
+        place: &PartitionPlace,
+        dropped_tombstones_end: Offset,
+    ) -> Result<Vec<u8>, String> {
         let mut checkpoint = checkpoint::Checkpoint::decode(bytes)?;
         checkpoint.suspects.remove(&id);
         let start = PartitionStart {
@@ -246,7 +257,7 @@ impl Checkpoint {
             next_offset: place.next_offset,
             log_start: place.log_start,
             high_watermark: place.log_start,
-            dropped_tombstones_end: place.segment_base,
+            dropped_tombstones_end,
             block_crc: place.block_crc,
             epochs: place.epochs.clone(),
             producers: place.producers.0.clone(),

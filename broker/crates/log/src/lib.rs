@@ -33,6 +33,7 @@
 //! Formats: `broker/docs/on_disk_format.md`.
 
 mod checkpoint;
+pub mod directories;
 pub mod inspect;
 mod opening;
 #[doc(hidden)]
@@ -55,6 +56,8 @@ pub use corelog_log_core::partition::{
     AppendInfo, LogExtent, PartitionLog, PartitionStart, Retained, RetentionRules,
     RevocableBatches, SegmentOverview,
 };
+#[doc(hidden)]
+pub use corelog_log_core::partition::{LOST_OFFSETS, OffsetRanges, Provenance};
 pub use corelog_log_core::paths::{DATA_FOLDER, ShardFile, quarantine_stem};
 pub use corelog_log_core::producers::{Producer, Producers, SequenceRange};
 pub use corelog_log_core::reading::{
@@ -86,7 +89,7 @@ pub use recovery::{
 pub use recovery::{is_journal_copied, sync_data_directory, sync_data_directory_blocking};
 pub use replica_quarantine::{CorruptCopyAction, QuarantineReason};
 #[doc(hidden)]
-pub use scrub::{RepairBatches, RepairError, Scrub};
+pub use scrub::{RepairBatches, RepairError, Scrub, gaps};
 pub use shard_log::ShardLog;
 
 /// Allocation dominates the run time of the simulations.

@@ -1,9 +1,11 @@
 //! Opens existing logs and creates new ones. Both work on many partitions at once, to share reads
 //! and fsyncs.
 
+mod completeness;
 mod corrupt_batches;
 mod manifest;
 mod txn_indexes;
+mod unclaimed;
 mod unknown_transactions;
 
 use std::collections::BTreeMap;
@@ -18,8 +20,8 @@ use corelog_log_core::partition::directory::{
     self, EPOCH_CHECKPOINT, PARTITION_METADATA, partition_metadata,
 };
 use corelog_log_core::partition::{
-    Chunk, LoadedLog, PartitionLog, PartitionStart, Tail, active_since, first_dirty,
-    space_priority_of,
+    Chunk, LOST_OFFSETS, LoadedLog, PartitionLog, PartitionStart, Provenance, Tail, active_since,
+    first_dirty, space_priority_of,
 };
 use corelog_log_core::paths::{DATA_FOLDER, MAX_SMALL_FILE_BYTES};
 use corelog_log_core::producers::Producers;
@@ -37,6 +39,7 @@ use futures_util::future::LocalBoxFuture;
 
 use super::recovery::adoption::{self, Origin};
 use super::{LogConfig, LogError, ShardLog};
+use completeness::{Repairs, load_lost_offsets};
 use corrupt_batches::CorruptBatches;
 use unknown_transactions::{TransactionRecovery, may_hold_foreign_transactions};
 
@@ -52,6 +55,8 @@ pub struct DirSnapshot {
     begun: Option<PartRead>,
     /// Its `leader-epoch-checkpoint`, if a checkpoint or a journal knows the partition.
     epochs: Option<PartRead>,
+    /// The quarantine has what a repair removed from a partition of this name.
+    was_repaired: bool,
 }
 
 /// A partition that has no recovered state.
@@ -118,16 +123,22 @@ impl ShardLog {
         let mut read = storage.read_parts(parts).await.into_iter();
         let mut owners: Vec<PartRead> = read.by_ref().take(dirs.len()).collect();
         sync_new_claims(storage, &dirs, &mut owners).await;
-        let paths = dirs.into_iter().map(|(dir, _)| dir).collect();
+        // If the quarantine cannot be listed, the scrub still compares the logs.
+        let repairs = Repairs::list(storage).await;
+        let paths = dirs.iter().map(|(dir, _)| dir.clone()).collect();
         let listed = storage.list_folders(paths).await;
         let views = owners.into_iter().zip(listed).zip(begun).zip(epochs);
         views
-            .map(|(((owner, entries), begun), epochs)| DirSnapshot {
-                owner,
-                entries,
-                begun: begun.and_then(|_| read.next()),
-                epochs,
-            })
+            .zip(dirs)
+            .map(
+                |((((owner, entries), begun), epochs), (dir, _))| DirSnapshot {
+                    was_repaired: repairs.as_ref().is_ok_and(|it| it.include(&dir)),
+                    owner,
+                    entries,
+                    begun: begun.and_then(|_| read.next()),
+                    epochs,
+                },
+            )
             .collect()
     }
 
@@ -438,6 +449,8 @@ impl LogLoader<'_> {
         {
             start.transactions = Checkpointed::default();
         }
+        let is_marked = entries.iter().any(|it| it.name == LOST_OFFSETS);
+        let was_compacted = self.is_compacted(&entries);
         let lengths = txn_indexes::lengths(&entries);
         let segments = self.segments(entries, &mut start).await?;
         let (transactions, lists) = if start.transactions.is_unknown() {
@@ -469,6 +482,14 @@ impl LogLoader<'_> {
             tail,
         };
         let log = self.shard.new_log(self.id, self.dir, opened, first_dirty);
+        let provenance = match is_marked {
+            true => load_lost_offsets(&log).await,
+            false if view.was_repaired => Provenance::RepairedWithoutMark,
+            false if is_adopted => Provenance::Adopted,
+            false => Provenance::Appended,
+        };
+        log.completeness.provenance.set(provenance);
+        log.completeness.was_compacted.set(was_compacted);
         log.retire_below_log_start();
         Ok((log, lists))
     }

@@ -155,9 +155,9 @@ impl ShardLog {
                         tracing::error!(
                             partition = dir,
                             path = %kept.display(),
-                            "an unclean election or a reassignment came before a damaged replica \
-                             was replaced, so that replica may hold acknowledged records that its \
-                             leader lacks: its files stay in quarantine"
+                            "an unclean election, a reassignment or a repair of the leader came before \
+                             a damaged replica was replaced, so that replica may hold acknowledged \
+                             records that its leader lacks: its files stay in quarantine"
                         );
                     }
                 }

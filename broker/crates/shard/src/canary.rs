@@ -15,4 +15,6 @@ canaries! {
     LostFetchWakeUp,
     /// A broker drops the acks=0 produces for a partition that another broker leads.
     AcksZeroNotForwarded,
+    /// A replica joins the ISR and leads without the records that a repair gave up.
+    LostOffsetsIgnored,
 }

@@ -1,7 +1,7 @@
 //! Cleans up the `.damaged` directories in `quarantine`. One is removed when the recopied replica
 //! has joined the ISR, or earlier if the new copy needs its space and the ISR can spare it. If an
-//! unclean election happens first, it may hold the last copy of committed records, and is kept for
-//! the operator.
+//! unclean election happens first, or the leader has lost offsets that it has, it may hold the last
+//! copy of committed records, and is kept for the operator.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -11,6 +11,7 @@ use corelog_log::{CorruptCopyAction, ShardLog, quarantine_stem};
 use corelog_metadata::{MetadataImage, PartitionImage, shard_of};
 use corelog_protocol::{BrokerId, PartitionIndex};
 use corelog_runtime::{Event, timeout};
+use corelog_types::TopicPartition;
 
 use super::state::ShardState;
 
@@ -93,8 +94,15 @@ fn decide(
     let Some((topic, state)) = topic.and_then(|it| Some((it, it.partition(index)?))) else {
         return (shard.id().get() == 0).then_some(CorruptCopyAction::Remove);
     };
-    (shard_of(topic.id, index, shard.shards()) == shard.id())
-        .then(|| by_state(state, shard.broker_id(), space))
+    let is_needed = shard.backfills.needs_corrupt_copy(TopicPartition {
+        topic_id: topic.id,
+        partition: index,
+    });
+    let action = match by_state(state, shard.broker_id(), space) {
+        CorruptCopyAction::Remove if is_needed => CorruptCopyAction::Keep,
+        action => action,
+    };
+    (shard_of(topic.id, index, shard.shards()) == shard.id()).then_some(action)
 }
 
 fn by_state(state: &PartitionImage, broker: BrokerId, space: DiskSpace) -> CorruptCopyAction {

@@ -13,6 +13,7 @@
 //! finds it on every shard. Files are removed in the background (`removals`).
 
 mod apply;
+mod backfill;
 mod backpressure;
 mod batch_repair;
 pub mod canary;

@@ -19,6 +19,7 @@ use corelog_runtime::spawn;
 use corelog_runtime::tls::TlsContext;
 use corelog_types::TopicPartition;
 
+use super::backfill::{CompareOffsets, backfill_logs};
 use super::batch_repair::{ReadBatches, repair_batches};
 use super::isr_changes::propose_changes;
 use super::log_reports::report_logs;
@@ -120,6 +121,7 @@ impl Shard {
         };
         shard.peers.replication().start(parts, shard.image());
         spawn(propose_changes(Rc::clone(shard))).detach();
+        spawn(backfill_logs(Rc::clone(shard))).detach();
         spawn(repair_batches(Rc::clone(shard))).detach();
         spawn(repair_replicas(Rc::clone(shard))).detach();
         spawn(report_logs(Rc::clone(shard))).detach();
@@ -131,6 +133,10 @@ async fn handle_call(router: Router, request: Request) -> Reply {
         ReadBatches::KIND => {
             let handler = async |call: ReadBatches| router.shard.read_batches(call).await;
             // Boxed, so that it does not enlarge the future of every call.
+            Box::pin(request.answer(handler)).await
+        }
+        CompareOffsets::KIND => {
+            let handler = async |call: CompareOffsets| router.shard.compare_offsets(call).await;
             Box::pin(request.answer(handler)).await
         }
         ReadHistory::KIND => {

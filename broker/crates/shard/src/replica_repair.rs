@@ -84,7 +84,7 @@ impl ShardState {
     }
 
     /// Reports faulty replicas to the controller. Returns those that it has released for repair.
-    async fn report_corrupt(
+    pub(super) async fn report_corrupt(
         &self,
         ids: &[TopicPartition],
     ) -> Result<Vec<TopicPartition>, ControllerError> {

@@ -10,6 +10,8 @@ use std::rc::Rc;
 use corelog_log::PartitionLog;
 use corelog_metadata::MetadataImage;
 use corelog_replica::partition::{Assignment, Leader, Partition};
+use corelog_replica::replication::ReplicationRole;
+use corelog_types::TopicPartition;
 use futures_util::future::join_all;
 
 use super::ownership::OwnedPartition;
@@ -26,6 +28,7 @@ impl ShardState {
         log: Rc<PartitionLog>,
     ) -> PartitionSlot {
         let assignment = self.ownership().assignment(image, owned);
+        self.backfills.opened(&log, assignment.replicas.len() > 1);
         // A tiered partition leads only once it knows where its records in the store end.
         let is_tiered = owned.topic.config.remote_storage_enable;
         let leader = if is_tiered {
@@ -97,6 +100,18 @@ impl ShardState {
         self.start_transaction_coordinators();
     }
 
+    /// Starts or stops following, after `backfill` has resumed or paused a replica.
+    pub(super) fn reassign_replication_role(&self, id: TopicPartition) {
+        if let Some(image) = self.replicas.latest_image()
+            && let Some(topic) = image.topic_by_id(id.topic_id)
+            && let Some(owned) = self.ownership().owned(topic, id.partition)
+            && let Some(partition) = self.replicas.get_open(id)
+            && partition.epoch_if_leader().is_none()
+        {
+            self.assign_replication_role(&image, &owned, &partition);
+        }
+    }
+
     fn assign_replication_role(
         &self,
         image: &MetadataImage,
@@ -111,6 +126,9 @@ impl ShardState {
             it.adding.contains(&this) && !it.in_sync_replicas.contains(&this)
         }));
         let replication_role = self.ownership().replication_role(image, owned);
+        let replication_role = replication_role.filter(|role| {
+            matches!(role, ReplicationRole::Lead(_)) || !self.backfills.is_paused(owned.id)
+        });
         self.peers
             .replication()
             .assign(owned.id, partition, replication_role);

@@ -3,6 +3,7 @@
 //! A hash of the broker, the partition and the base offset gives each segment its moment in the
 //! interval. So no progress is stored, and the replicas of a segment are read at different times.
 //! The reads take the pace that the interval needs, and `batch_repair` acts on what they find.
+//! `backfill` compares the gaps and the start of a replicated log with the other replicas.
 
 use std::cell::Cell;
 use std::hash::BuildHasher;
@@ -10,7 +11,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_log::{PartitionLog, RepairError, Scrub, ShardLog};
+use corelog_log::{PartitionLog, RepairError, Scrub, ShardLog, gaps};
 use corelog_protocol::Offset;
 use corelog_runtime::{Instant, now, sleep, unix_millis, yield_now};
 use foldhash::quality::FixedState;
@@ -84,6 +85,7 @@ async fn round(shard: &ShardState, window: &Range<u64>, interval_ms: u64) {
             let moment = FixedState::default().hash_one((shard.broker_id(), id, base));
             if is_due(moment, window, interval_ms) && !awaiting_repair.contains_key(&base) {
                 scrub(shard, &log, base, pace).await;
+                compare(shard, &log, base, pace).await;
             }
         }
     }
@@ -105,6 +107,23 @@ async fn scrub(shard: &ShardState, log: &PartitionLog, base: Offset, bytes_per_s
         Ok(bytes) => shard.scrub_stats.scrubbed_bytes.update(|sum| sum + bytes),
         Err(RepairError::Interrupted) => {}
         Err(error) => tracing::warn!("a segment was not checked for corruption: {error}"),
+    }
+}
+
+/// Looks for records that only this replica lacks, in the segment at `base` or before it.
+async fn compare(shard: &ShardState, log: &Rc<PartitionLog>, base: Offset, bytes_per_second: f64) {
+    let (image, id) = (shard.image(), log.id());
+    let partition = image.partition(id.topic_id, id.partition);
+    if partition.is_none_or(|(_, it)| it.replicas.len() == 1) {
+        return;
+    }
+    if base == log.log_start_offset() && shard.replicas.led(id).is_none() {
+        shard.backfills.compare_start(log);
+    }
+    if !log.may_be_compacted()
+        && let Ok(gaps) = gaps::find(log, base, bytes_per_second).await
+    {
+        shard.backfills.compare_gaps(log, gaps);
     }
 }
 

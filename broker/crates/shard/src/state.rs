@@ -16,6 +16,7 @@ use corelog_protocol::{BrokerId, ShardId};
 use corelog_runtime::{BufferPool, MeshPort};
 use corelog_telemetry::metrics::ShardMetrics;
 
+use super::backfill::Backfills;
 use super::coordinators::ShardCoordinators;
 use super::fetch::FetchSessions;
 use super::groups::{GroupCoordinators, OffsetsTopicOptions};
@@ -46,6 +47,7 @@ pub(crate) struct ShardState {
     pub(super) produce_forwarding: ProduceForwarding,
     pub(super) housekeeping: Housekeeping,
     pub(super) scrub_stats: ScrubStats,
+    pub(super) backfills: Backfills,
     pub(super) share_groups: Box<ShareGroups>,
     pub(super) tiering: OnceCell<Tiering>,
     /// A listener has failed to accept a connection since the last health probe.
@@ -104,6 +106,7 @@ impl ShardState {
             produce_forwarding: ProduceForwarding::default(),
             housekeeping: Housekeeping::new(),
             scrub_stats: ScrubStats::default(),
+            backfills: Backfills::new(),
             tiering: OnceCell::new(),
             has_accept_failed: Cell::new(false),
         })

@@ -4,6 +4,7 @@
 use std::{fs, io};
 
 use corelog_log::inspect::SegmentManifest;
+use corelog_log::{LOST_OFFSETS, quarantine_stem};
 use corelog_protocol::Offset;
 
 use super::batch_stream::{Batch, BatchStream};
@@ -89,11 +90,12 @@ fn first_batch(segment: &SegmentFile) -> io::Result<Option<Batch>> {
     Ok(first)
 }
 
-/// Whether a repair has quarantined files of this partition. Without a manifest, startup accepts
-/// that as the cause of a hole.
+/// Whether a repair has marked this partition, or quarantined its files. Without a manifest, startup
+/// accepts that as the cause of a hole.
 pub(crate) fn was_repaired(dir: &PartitionDirectory) -> bool {
-    let prefix = format!("{}-", dir.name());
+    let prefix = format!("{}-", quarantine_stem(&dir.name()));
     let kept = fs::read_dir(dir.path.join("../../quarantine"));
     let mut kept = kept.into_iter().flatten().flatten();
-    kept.any(|entry| entry.file_name().to_string_lossy().starts_with(&prefix))
+    dir.path.join(LOST_OFFSETS).exists()
+        || kept.any(|entry| entry.file_name().to_string_lossy().starts_with(&prefix))
 }

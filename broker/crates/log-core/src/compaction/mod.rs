@@ -178,9 +178,10 @@ impl Compaction {
             let _running = log.compaction.begin().await;
             // Meanwhile a repair may have begun, or have replaced a segment and made it dirty.
             let is_replaced = candidate.segments.iter().any(|it| it.is_retired());
-            if log.state().is_deleted() || log.is_corrupt() || is_replaced {
+            if log.state().is_deleted() || log.awaits_repair() || is_replaced {
                 return Ok(true);
             }
+            log.completeness.was_compacted.set(true);
             let started = now();
             let job = Job {
                 compaction: self,
@@ -326,7 +327,7 @@ impl Compaction {
         let mut candidate = {
             let state = log.state();
             let config = state.config().compaction.clone()?;
-            if log.compaction.uncleanable.get() || log.is_corrupt() || state.is_deleted() {
+            if log.compaction.uncleanable.get() || log.awaits_repair() || state.is_deleted() {
                 return None;
             }
             let first_dirty = log.compaction.first_dirty().max(state.log_start());

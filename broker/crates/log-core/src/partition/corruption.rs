@@ -94,6 +94,11 @@ impl PartitionLog {
         !self.findings().is_empty()
     }
 
+    /// Whether another replica's batches may be about to enter a closed segment.
+    pub(crate) fn awaits_repair(&self) -> bool {
+        self.is_corrupt() || self.completeness.is_backfilling.get()
+    }
+
     /// Whether startup found the checkpoint's partial block corrupt, and that is not repaired yet.
     pub fn has_corrupt_partial_block(&self) -> bool {
         let base = self.corruption.certain.get();

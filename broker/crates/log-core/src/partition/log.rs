@@ -14,6 +14,7 @@ use corelog_types::TopicPartition;
 use super::append_timer::TimedAppend;
 use super::catch_up::CatchUpStart;
 use super::compaction_state::CompactionState;
+use super::completeness::Completeness;
 use super::consumer_positions::{ConsumerPositions, NO_CONSUMER};
 use super::corruption::Corruption;
 use super::read_sizes::ReadSizes;
@@ -88,6 +89,8 @@ pub struct PartitionLog {
     /// See [`PartitionLog::report_corruption`].
     #[doc(hidden)]
     pub corruption: Corruption,
+    #[doc(hidden)]
+    pub completeness: Completeness,
 }
 
 const _: () =
@@ -134,6 +137,7 @@ impl PartitionLog {
             txn_index_lock: Semaphore::new(1),
             compaction: CompactionState::new(first_dirty),
             corruption: Corruption::default(),
+            completeness: Completeness::default(),
         })
     }
 

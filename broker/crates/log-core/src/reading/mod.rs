@@ -308,9 +308,16 @@ impl PartitionLog {
                     .max(shortest)
                     .min(portion.max_bytes);
             }
+            let end = match purpose {
+                ReadPurpose::Repair => until,
+                _ => self.end_before_withheld(from, until),
+            };
             let mut read = self
-                .read_pieces(from, until, &limits, max_held, deadline, purpose)
+                .read_pieces(from, end, &limits, max_held, deadline, purpose)
                 .await?;
+            if end < until && read.is_empty() {
+                return Err(self.withheld_at(end));
+            }
             wanted = read.size();
             if let Some(fetch_permit) = resources.fetch_memory.try_resize(fetch_permit, wanted) {
                 read.fetch_permit = fetch_permit;

@@ -35,6 +35,10 @@ impl PartitionLog {
         Box::pin(async move {
             let segments: Vec<_> = self.state().segments().values().cloned().collect();
             let (mut from, until) = (self.log_start_offset().max(offsets.start), offsets.end);
+            let known_end = self.end_before_withheld(offsets.start, until);
+            if known_end < until {
+                return Err(self.withheld_at(known_end));
+            }
             let indexes = &self.shard_segments.indexes;
             for (number, segment) in segments.iter().enumerate() {
                 let largest = indexes.largest_timestamp(segment).await;

@@ -34,7 +34,11 @@ impl PartitionLog {
                 true => disk.small_step(READ_BYTES),
                 false => READ_BYTES,
             };
-            let read = self.read(offsets.start, offsets.end, step).await?;
+            let end = self.end_of_upload(offsets.start, offsets.end);
+            let read = self.read(offsets.start, end, step).await?;
+            if end < offsets.end && read.is_empty() {
+                return Err(self.withheld_at(end));
+            }
             let is_from_disk = matches!(read.slices.first(), Some(LogSlice::Disk(_)));
             let bytes = read.to_bytes();
             drop(read);

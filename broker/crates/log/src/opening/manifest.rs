@@ -16,19 +16,19 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
 use std::rc::Rc;
 
 use corelog_log_core::canary::{Canary, is_planted};
-use corelog_log_core::partition::{Gaps, ListedSegment, Manifest, PartitionStart, first_dirty};
-use corelog_log_core::paths::{QUARANTINE_DIR, quarantine_stem};
+use corelog_log_core::partition::{
+    Gaps, LOST_OFFSETS, ListedSegment, Manifest, PartitionStart, first_dirty,
+};
 use corelog_log_core::segments::{
     OFFSET_ENTRY_BYTES, ScanResult, ScanStart, Segment, Source, checksums, log_file_name, walk,
 };
 use corelog_protocol::Offset;
 use corelog_runtime::{DirEntry, File, OpenMode};
 
-use super::LogLoader;
+use super::{LogLoader, Repairs};
 use crate::{LogError, ReadError};
 
 /// A shorter segment is read from its start, whatever its index says.
@@ -73,7 +73,7 @@ impl LogLoader<'_> {
         ))
     }
 
-    fn is_compacted(&self, entries: &[DirEntry]) -> bool {
+    pub(super) fn is_compacted(&self, entries: &[DirEntry]) -> bool {
         self.config.compaction.is_some()
             || entries.iter().any(|it| it.name == first_dirty::FILE_NAME)
     }
@@ -190,7 +190,8 @@ impl LogLoader<'_> {
     ) -> Result<(), LogError> {
         if self.is_compacted(entries)
             || start.dropped_tombstones_end > Offset::ZERO
-            || self.was_repaired().await?
+            || entries.iter().any(|it| it.name == LOST_OFFSETS)
+            || Repairs::list(self.storage()).await?.include(&self.dir)
         {
             return Ok(());
         }
@@ -198,21 +199,6 @@ impl LogLoader<'_> {
             "no segment of {} holds offsets {from} up to, but not including, {until}",
             self.dir.display()
         )))
-    }
-
-    /// Looks for `quarantine/<partition>-<time>`, where a repair keeps what it removed.
-    async fn was_repaired(&self) -> Result<bool, LogError> {
-        let name = self.dir.file_name().unwrap_or_default();
-        let name = name.to_string_lossy();
-        // Older versions of the tool shorten no name.
-        let prefixes = [format!("{name}-"), format!("{}-", quarantine_stem(&name))];
-        let is_own = |entry: &str| prefixes.iter().any(|it| entry.starts_with(it));
-        let dir = Path::new(QUARANTINE_DIR);
-        match self.storage().list(dir).await {
-            Ok(kept) => Ok(kept.iter().any(|it| is_own(&it.name))),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-            Err(error) => Err(LogError::io("list", dir)(error)),
-        }
     }
 
     /// Scans a closed segment from its last index entry, or from its start if that entry is

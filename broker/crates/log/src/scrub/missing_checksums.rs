@@ -55,14 +55,15 @@ async fn complete(log: &PartitionLog, segment: &Segment) -> Result<(), RepairErr
         let Some(headers) = headers else {
             return log.scrub_segment(base).await.map(drop);
         };
-        if !reader.is_closed && headers.has_gap {
+        if !reader.is_closed && !headers.gaps.is_empty() {
             // Only a closed segment has a file, which outlasts the next restart.
             finish_segment(log, base).await?;
             reader.check_current()?;
             continue;
         }
         // Without a manifest, startup takes such a file as proof that the segment has lost its end.
-        let would_mislead = headers.ends_early && log.state().config().compaction.is_none();
+        let would_mislead =
+            headers.end_offset < reader.end_offset && log.state().config().compaction.is_none();
         if reader.is_closed && !would_mislead {
             store(&reader, headers.checksums).await?;
         }

@@ -2,14 +2,16 @@
 //!
 //! `scan` locates what is wrong, `named` reads which batches were there, `candidate` fetches another
 //! replica's, `patch` decides whether they may take their place, and `rewrite` swaps in a repaired
-//! copy of the segment. `source`, `moved` and `damaged` are the other replica's side. The shard
-//! decides when to scrub, and whom to ask. See `broker/docs/corruption.md`.
+//! copy of the segment. `source`, `moved` and `damaged` are the other replica's side. `gaps` inserts
+//! batches that a log has lost. The shard decides when to scrub, and whom to ask. See
+//! `broker/docs/corruption.md`.
 //!
 //! No byte leaves a segment unless a checked patch replaces it, and no block is written in place.
 
 mod candidate;
 mod checkpoints;
 mod damaged;
+pub mod gaps;
 mod missing_checksums;
 mod moved;
 mod named;
@@ -66,6 +68,8 @@ pub enum RepairError {
         offsets: Range<Offset>,
         reason: String,
     },
+    #[error("the batches cannot be inserted into the log: {0}")]
+    Unfit(&'static str),
     #[error("the disk has no space for a repaired copy of {}", .0.display())]
     NoSpace(PathBuf),
     #[error("reading the segment again does not locate the corruption: {0}")]

@@ -294,7 +294,7 @@ fn checked_batches<'a>(
 }
 
 /// Whether the batches have a record at each of these offsets.
-fn has_every_record(batches: &[BatchView<'_>], offsets: &Range<Offset>) -> bool {
+pub(super) fn has_every_record(batches: &[BatchView<'_>], offsets: &Range<Offset>) -> bool {
     let mut end = offsets.start;
     let is_whole = batches.iter().all(|batch| {
         let follows = batch.base_offset() <= end;

@@ -75,12 +75,11 @@ impl<'a> PacedReader<'a> {
         }
     }
 
-    /// Keeps compaction, the removal of the directory and the end of a shutdown away while files of
-    /// the segment are replaced.
+    /// See [`lock_files`].
     pub(super) async fn lock_files(&self) -> Result<impl Sized + use<>, RepairError> {
-        let no_compaction = self.log.compaction.begin().await;
+        let files = lock_files(self.log).await?;
         self.check_current()?;
-        Ok((no_compaction, self.log.resources.tasks.begin()))
+        Ok(files)
     }
 
     /// The size of the next read or write.
@@ -161,6 +160,16 @@ impl<'a> PacedReader<'a> {
             }
         }
         Ok(None)
+    }
+}
+
+/// Keeps compaction, the removal of the directory and the end of a shutdown away while files of the
+/// log are replaced.
+pub(super) async fn lock_files(log: &PartitionLog) -> Result<impl Sized + use<>, RepairError> {
+    let no_compaction = log.compaction.begin().await;
+    match log.is_going_away() {
+        true => Err(RepairError::Interrupted),
+        false => Ok((no_compaction, log.resources.tasks.begin())),
     }
 }
 

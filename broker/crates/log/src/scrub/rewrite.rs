@@ -48,11 +48,21 @@ pub(super) async fn replace(
         let _ = storage.remove_if_there(&copy).await;
         return Err(error);
     }
-    for Patch { offsets, fit, .. } in patches {
+    for Patch {
+        bytes,
+        offsets,
+        fit,
+        ..
+    } in patches
+    {
+        let what = match bytes.is_empty() {
+            true => "inserted the missing batches",
+            false => "repaired the corrupt batches",
+        };
         tracing::warn!(
             path = %reader.segment.path().display(),
             is_identical = *fit == Fit::Identical,
-            "repaired the corrupt batches of offsets {} up to, but not including, {}",
+            "{what} of offsets {} up to, but not including, {}",
             offsets.start,
             offsets.end
         );

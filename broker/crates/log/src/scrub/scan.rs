@@ -185,9 +185,10 @@ async fn next_fault(
 /// What the headers of an intact segment show.
 pub(super) struct IntactHeaders {
     pub(super) checksums: Checksums,
-    pub(super) has_gap: bool,
-    /// Its last offsets are missing.
-    pub(super) ends_early: bool,
+    /// The first [`MAX_RANGES`] gaps before its batches.
+    pub(super) gaps: Vec<Range<Offset>>,
+    /// Where its last batch ends.
+    pub(super) end_offset: Offset,
 }
 
 /// Returns `None` unless all batches pass their checks, and agree with the `stored` checksums.
@@ -196,7 +197,7 @@ pub(super) async fn intact_headers(
     stored: Option<&Checksums>,
 ) -> Result<Option<IntactHeaders>, RepairError> {
     let (position, offset) = (0, reader.segment.base_offset());
-    let (mut at, mut has_gap) = (Boundary { position, offset }, false);
+    let (mut at, mut gaps) = (Boundary { position, offset }, Vec::new());
     let (mut checksums, mut covered) = (Checksums::new(0), stored.map(Checksums::begin_same));
     while at.position < reader.end {
         let Ok(header) = read_batch(reader, at, false).await? else {
@@ -213,7 +214,9 @@ pub(super) async fn intact_headers(
         {
             covered.observe(end, &header.0);
         }
-        has_gap |= header.offsets().start != at.offset;
+        if header.offsets().start != at.offset && gaps.len() < MAX_RANGES {
+            gaps.push(at.offset..header.offsets().start);
+        }
         (at.position, at.offset) = (end, header.offsets().end);
     }
     let differs = stored
@@ -226,8 +229,8 @@ pub(super) async fn intact_headers(
     let is_corrupt = differs || (reader.is_closed && last_gap.is_err());
     Ok((!is_corrupt).then_some(IntactHeaders {
         checksums,
-        has_gap,
-        ends_early: at.offset < reader.end_offset,
+        gaps,
+        end_offset: at.offset,
     }))
 }
 

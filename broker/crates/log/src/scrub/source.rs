@@ -77,7 +77,14 @@ pub(super) async fn read_for_repair(
         false => BaseOffsets::Confirmed,
     };
     let has_moved = base_offsets == BaseOffsets::Moved;
-    let aborted = match !has_moved && unstable.is_none_or(|first| first >= end) {
+    // The caller must not take lost offsets for the work of compaction.
+    let has_lost = log
+        .completeness
+        .lost
+        .borrow()
+        .first_within(from..end)
+        .is_some();
+    let aborted = match !has_moved && !has_lost && unstable.is_none_or(|first| first >= end) {
         true => log.aborted_within(from, end).await.ok(),
         false => None,
     };

@@ -46,6 +46,10 @@ impl Partition {
             });
         }
         let finding = inner.with_followers(reached.leader_epoch, |in_sync| {
+            // The follower may have records that this log has lost.
+            if finding != Some(Divergence::Agreed) && inner.log.completeness.is_backfilling.get() {
+                return Err(not_ready(reached.leader_epoch));
+            }
             let finding = finding.ok_or_else(|| future_epoch(follower))?;
             let agreed = Agreed {
                 broker_epoch,
@@ -122,7 +126,8 @@ impl Partition {
                 epoch_start_offset: epoch_start.expect("who takes followers has begun"),
                 is_sync: in_sync.needs_flush_of(agreed),
                 is_gapless: log.is_gapless_from(from),
-                log_start_offset: in_sync.log_start_for_followers(log.log_start_offset()),
+                log_start_offset: in_sync
+                    .log_start_for_followers(log.start_to_replicate(log.log_start_offset())),
                 settled_start_offset,
                 dropped_tombstones_end,
             })
@@ -306,7 +311,7 @@ impl Partition {
         let needed = inner.end_needed_to_join();
         let mut replica = inner.replica.borrow_mut();
         let leader = LeaderOffsets {
-            log_start: inner.log.log_start_offset(),
+            log_start: inner.log.start_to_replicate(inner.log.log_start_offset()),
             epoch_start: replica.epoch_start()?,
             high_watermark: replica.offsets().high_watermark.max(needed),
             transactions_end: replica.flushed_transactions_end(),
@@ -348,12 +353,7 @@ impl PartitionInner {
         let has_begun = replica.epoch_start().is_some();
         match replica.isr_mut().filter(|_| has_begun) {
             Some(in_sync) => decide(in_sync),
-            None => Err(ApiError::new(
-                ErrorCode::UnknownLeaderEpoch,
-                format!(
-                    "the leader of epoch {leader_epoch} is not ready for followers yet: try again"
-                ),
-            )),
+            None => Err(not_ready(leader_epoch)),
         }
     }
 }
@@ -377,6 +377,13 @@ fn check_stored(batches: &[u8]) -> Result<(), ApiError> {
 
 fn damaged(reason: String) -> ApiError {
     ApiError::new(ErrorCode::CorruptMessage, reason)
+}
+
+fn not_ready(leader_epoch: LeaderEpoch) -> ApiError {
+    ApiError::new(
+        ErrorCode::UnknownLeaderEpoch,
+        format!("the leader of epoch {leader_epoch} is not ready for followers yet: try again"),
+    )
 }
 
 fn no_replica(broker: BrokerId) -> ApiError {

@@ -147,8 +147,9 @@ impl PartitionInner {
         let seen_end = self.seen_end(before..expired_end.max(excess_end), range, pressure > 0.0);
         let mut start = whole_segments(excess_end.min(seen_end));
         if decides {
-            let wanted =
-                whole_segments(expired_end.min(seen_end)).max(range.start.min(high_watermark));
+            let wanted = log
+                .start_to_replicate(whole_segments(expired_end.min(seen_end)))
+                .max(range.start.min(high_watermark));
             // Whatever the followers have not deleted yet is left for the next retention check.
             start = start.max(self.propose_log_start(wanted).min(seen_end));
         }

@@ -54,11 +54,21 @@ impl Partition {
 }
 
 impl PartitionInner {
-    /// Whether clients may read `offset`, and only the store has it.
+    /// Whether clients may read `offset`, and the store must serve it: the local log begins later,
+    /// or has lost some of the uploaded records from there on.
     #[inline]
     pub(super) fn is_remote(&self, offset: Offset) -> bool {
-        let range = self.remote_range();
-        range.is_some_and(|it| it.start <= offset && offset < self.log.log_start_offset())
+        let has_lost = |offsets| {
+            self.log
+                .completeness
+                .lost
+                .borrow()
+                .first_within(offsets)
+                .is_some()
+        };
+        self.remote_range().is_some_and(|it| {
+            it.start <= offset && (offset < self.log.log_start_offset() || has_lost(offset..it.end))
+        })
     }
 
     /// The error is the size of the records, if the fetch must wait for that much memory.

@@ -1,7 +1,7 @@
 //! Retention and producer expiration for one partition, run by the shard's housekeeping.
 
 use corelog_log::{LogExtent, Retained};
-use corelog_protocol::{Durability, Timestamp};
+use corelog_protocol::{Durability, Offset, Timestamp};
 use corelog_runtime::expiry_millis;
 use corelog_types::ApiError;
 use futures_util::future::LocalBoxFuture;
@@ -55,6 +55,45 @@ impl Partition {
         })
     }
 
+    /// Whether DeleteRecords, retention or the object store explains that another replica's log
+    /// begins at `start`. That replica's segments may have other bounds than these.
+    #[doc(hidden)]
+    pub fn accounts_for_start(&self, start: Offset) -> LocalBoxFuture<'_, bool> {
+        Box::pin(async move {
+            let (inner, log, rules) = (&self.inner, &self.inner.log, self.inner.retention.get());
+            let own = log.log_start_offset();
+            let requested = (inner.replica.borrow().isr_tracker())
+                .map_or(own, |it| it.log_start_for_followers(own));
+            // Until a remote log has begun, it follows the replicas' starts.
+            let is_uploaded =
+                inner.is_tiered() && inner.remote_range().is_none_or(|it| start <= it.end);
+            if start <= requested || is_uploaded {
+                return true;
+            }
+            if !rules.deletes {
+                return false;
+            }
+            let kept = log
+                .segments()
+                .into_iter()
+                .filter(|it| it.end_offset > start);
+            let kept_bytes: u64 = kept.map(|it| it.size_bytes).sum();
+            // A log that is behind, or compacted further, says nothing about the other one's size.
+            let is_comparable = start < log.high_watermark() && !log.may_be_compacted();
+            if (rules.max_bytes).is_some_and(|max| kept_bytes >= max || !is_comparable) {
+                return true;
+            }
+            let Some(max_age) = rules
+                .max_age
+                .and_then(|it| i64::try_from(it.as_millis()).ok())
+            else {
+                return false;
+            };
+            let oldest_kept = Timestamp::new(expiry_millis().saturating_sub(max_age).max(0));
+            matches!(log.find_timestamp(oldest_kept, start).await, Ok(None))
+        })
+    }
+
     async fn delete_old_segments(&self, under_disk_pressure: bool) -> Result<(), ApiError> {
         let inner = &self.inner;
         let log = &inner.log;
@@ -96,8 +135,9 @@ impl Partition {
                 log_start = active.map_or(log_start, |base| base.max(extent.log_start));
             }
         }
+        let log_start = log.start_keeping_lost_offsets(log_start);
         // Whatever the followers have not deleted yet is left for the next retention check.
-        let confirmed = inner.propose_log_start(log_start);
+        let confirmed = inner.propose_log_start(log.start_to_replicate(log_start));
         // Until the leader's epoch has begun, a truncation may still be in progress.
         let is_beginning = {
             let replica = inner.replica.borrow();

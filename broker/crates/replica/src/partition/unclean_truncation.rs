@@ -31,6 +31,14 @@ impl PartitionInner {
     /// # Errors
     /// The copy failed. The log is left intact, to be quarantined as a whole.
     pub(super) async fn quarantine_before(&self, action: RepairAction) -> Result<(), ApiError> {
+        let leader_epoch = self.replica.borrow().leader_epoch();
+        if matches!(action, RepairAction::ResetTo(_))
+            && self.log.completeness.needed_in.get() == Some(leader_epoch)
+        {
+            return Err(self.request_quarantine(
+                "this replica is too far behind to catch up, and holds records that its leader has lost",
+            ));
+        }
         let unproven_before = self.unproven_before.get();
         let from = self.with_leader_epochs(|log| first_unproven(action, log, unproven_before?));
         let Some(from) = from else {

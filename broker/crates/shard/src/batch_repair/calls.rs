@@ -2,14 +2,19 @@
 //!
 //! It only reads, so it may execute at any time after its caller has timed out.
 
+use std::ops::Range;
+use std::time::Duration;
+
 use bytes::Bytes;
 use corelog_log::{RepairBatches, Scrub};
-use corelog_peer::Call;
-use corelog_protocol::Offset;
+use corelog_peer::{Call, LinkError};
+use corelog_protocol::{Offset, RouteHint};
 use corelog_types::TopicPartition;
 use serde::{Deserialize, Serialize};
 
 use crate::state::ShardState;
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Asks any replica for batches, from the one that holds `from`. Where it has none, the broker's
 /// corrupt copy of the partition answers.
@@ -60,12 +65,39 @@ impl From<Batches> for RepairBatches {
 }
 
 impl ShardState {
+    /// Returns `None` if the source cannot read these offsets.
+    pub(crate) async fn fetch_for_repair(
+        &self,
+        source: RouteHint,
+        partition: TopicPartition,
+        offsets: Range<Offset>,
+        is_check: bool,
+    ) -> Result<Option<RepairBatches>, LinkError> {
+        let call = ReadBatches {
+            partition,
+            from: offsets.start,
+            until: offsets.end,
+            is_check,
+        };
+        let response = self.call(source, &call, self.repair_call_timeout()).await;
+        if !matches!(response, Ok(Ok(_))) {
+            tracing::debug!(broker = %source.broker, ?call, ?response, "no batches");
+        }
+        Ok(response?.ok().map(RepairBatches::from))
+    }
+
+    pub(crate) fn repair_call_timeout(&self) -> Duration {
+        CALL_TIMEOUT + self.peers.replication().disk_allowance()
+    }
+
     pub(crate) async fn read_batches(&self, call: ReadBatches) -> Result<Batches, String> {
         let mut read = self.read_open_replica(&call).await;
         // A new copy stops at its leader's corrupt batches, which the old copy may still have.
         if !call.is_check
             && !read.as_ref().is_ok_and(|it| it.next_offset > it.from)
-            && let Some(found) = self.read_damaged_replica(&call).await
+            && let Some(found) = self
+                .read_damaged_replica(call.partition, call.from..call.until)
+                .await
         {
             read = Ok(found);
         }
@@ -91,6 +123,9 @@ impl ShardState {
         if call.is_check && (log.is_corrupt() || self.replicas.damaged().contains(call.partition)) {
             return Err("this replica is corrupt too, so it cannot serve a repair".to_owned());
         }
+        if call.is_check && !self.backfills.is_settled(call.partition) {
+            return Err("this replica lacks records, so it cannot replace another".to_owned());
+        }
         let is_committed = !call.is_check && call.from < log.high_watermark();
         let end = match is_committed {
             true => log.high_watermark(),
@@ -109,10 +144,14 @@ impl ShardState {
         Ok(read)
     }
 
-    async fn read_damaged_replica(&self, call: &ReadBatches) -> Option<RepairBatches> {
-        let (image, id) = (self.image(), call.partition);
+    pub(crate) async fn read_damaged_replica(
+        &self,
+        id: TopicPartition,
+        offsets: Range<Offset>,
+    ) -> Option<RepairBatches> {
+        let image = self.image();
         let dir = (image.topic_by_id(id.topic_id)?).partition_dir_name(id.partition);
-        let (log, offsets) = (self.storage.log(), call.from..call.until);
+        let log = self.storage.log();
         log.read_damaged_for_repair(id, &dir, offsets).await
     }
 }

@@ -19,7 +19,6 @@ use std::time::Duration;
 
 use corelog_collections::DynSort;
 use corelog_log::{PartitionLog, RepairBatches, RepairError, Scrub};
-use corelog_peer::LinkError;
 use corelog_protocol::{Offset, RouteHint};
 use corelog_runtime::{Semaphore, now, sleep, spawn};
 use corelog_types::TopicPartition;
@@ -35,7 +34,6 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60 * 60);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The high watermark of a new leader needs some time to reach its old batches.
 const UNCOMMITTED_BACKOFF: Duration = Duration::from_secs(2);
-const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Bound the shard's memory for patches, and the load that it puts on other brokers.
 struct Permits {
@@ -175,37 +173,19 @@ impl LogRepair {
         if source.is_unreachable.get() {
             return None;
         }
-        let response = self.call(source, offsets, false).await;
+        let (shard, id) = (&self.shard, self.log.id());
+        let response = shard
+            .fetch_for_repair(source.route, id, offsets, false)
+            .await;
         source.is_unreachable.set(response.is_err());
         let mut read = response.ok()??;
         // Only the log of a complete replica shows which records compaction may have removed.
-        let (image, id) = (self.shard.image(), self.log.id());
+        let image = shard.image();
         let (_, state) = image.partition(id.topic_id, id.partition)?;
         if !source.is_complete || state.recovering_since.is_some() {
             read.aborted = None;
         }
         Some(read)
-    }
-
-    /// Returns `None` if the source cannot read these offsets.
-    async fn call(
-        &self,
-        source: &Source,
-        offsets: Range<Offset>,
-        is_check: bool,
-    ) -> Result<Option<RepairBatches>, LinkError> {
-        let call = ReadBatches {
-            partition: self.log.id(),
-            from: offsets.start,
-            until: offsets.end,
-            is_check,
-        };
-        let timeout = CALL_TIMEOUT + self.shard.peers.replication().disk_allowance();
-        let response = self.shard.call(source.route, &call, timeout).await;
-        if !matches!(response, Ok(Ok(_))) {
-            tracing::debug!(broker = %source.route.broker, ?call, ?response, "no batches");
-        }
-        Ok(response?.ok().map(RepairBatches::from))
     }
 
     /// Whether this leader's followers wait for corrupt batches that they never got. No check of
@@ -233,7 +213,9 @@ impl LogRepair {
         let _only_one = self.permits.check.acquire(1).await;
         let (mut from, mut end) = (Offset::ZERO, None);
         while !self.log.is_going_away() {
-            let read = match self.call(source, from..Offset::MAX, true).await {
+            let (id, rest) = (self.log.id(), from..Offset::MAX);
+            let read = self.shard.fetch_for_repair(source.route, id, rest, true);
+            let read = match read.await {
                 Ok(Some(read)) => read,
                 Ok(None) => return false,
                 // An older broker can neither repair nor check. Waiting for its upgrade would keep

@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use corelog_log::Suspect;
 use corelog_log::inspect::{
-    Checkpoint, JOURNAL_FOLDER, PartitionPlace, START_CHECKPOINT, SegmentManifest,
+    Checkpoint, JOURNAL_FOLDER, PartitionPlace, ReplicaMarks, START_CHECKPOINT, SegmentManifest,
 };
+use corelog_protocol::Offset;
 use corelog_types::TopicPartition;
 
 use super::UNREADABLE_REMEDY;
@@ -66,9 +67,24 @@ impl Checkpoints {
         &self,
         id: TopicPartition,
         place: &PartitionPlace,
+        is_compacted: bool,
         quarantine: &Quarantine,
     ) -> anyhow::Result<()> {
-        self.rewrite(id, quarantine, |bytes| Checkpoint::accept(bytes, id, place))
+        // A follower that ends below this offset discards its log, with what only it still has.
+        let marks = self
+            .files
+            .iter()
+            .filter_map(|(_, bytes, _)| ReplicaMarks::decode(bytes).ok()?.remove(&id));
+        let mut dropped_end =
+            marks.fold(Offset::ZERO, |end, it| end.max(it.dropped_tombstones_end));
+        if is_compacted && (self.suspect(id).is_some() || self.known(id).place.is_none()) {
+            // Its last checkpoint may be lost.
+            dropped_end = place.segment_base;
+        }
+        let dropped_end = dropped_end.min(place.segment_base);
+        self.rewrite(id, quarantine, |bytes| {
+            Checkpoint::accept_with_dropped_tombstones(bytes, id, place, dropped_end)
+        })
     }
 
     /// Makes the next startup accept the partition's closed segments as they are.

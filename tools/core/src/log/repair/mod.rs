@@ -7,6 +7,7 @@
 mod checkpoints;
 mod decisions;
 mod journal_replay;
+mod lost_offsets;
 mod lost_segments;
 mod partition;
 mod producers;

@@ -5,6 +5,8 @@ use std::io;
 use std::path::Path;
 
 use anyhow::Context;
+use corelog_datadir::folder_check::check_metadata;
+use corelog_log::OffsetRanges;
 use corelog_log::inspect::{Aborted, Checkpointed, PartitionPlace, Summary};
 use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TransactionOutcome};
 use corelog_types::TopicPartition;
@@ -12,6 +14,7 @@ use corelog_types::TopicPartition;
 use super::checkpoints::Checkpoints;
 use super::decisions::{self, Decision};
 use super::journal_replay::replay;
+use super::lost_offsets;
 use super::lost_segments::first_loss;
 use super::producers::remembered;
 use super::quarantine::{Quarantine, RepairAction, reindex, replace, take_out};
@@ -20,10 +23,10 @@ use super::set_aside::SetAside;
 use super::transactions::{EndMarkers, TransactionScanner, TxnIndex};
 use super::{Step, UNREADABLE_REMEDY, Unrepaired, segments_of};
 use crate::log::headers::{self, Headers};
-use crate::log::manifest::{FOREIGN, foreign_segments};
+use crate::log::manifest::{FOREIGN, foreign_segments, was_repaired};
 use crate::log::place::{PartitionDirectory, SegmentFile};
 use crate::log::small_file::{
-    LARGEST_TEXT, epochs_contradicted, leader_epochs, read_bounded, topic_id,
+    FIRST_DIRTY, LARGEST_TEXT, epochs_contradicted, leader_epochs, read_bounded, topic_id,
 };
 use crate::log::survey::{LogScan, SegmentScan, survey};
 use crate::log::swap::{SettledLog, Swap, SwapOutcome};
@@ -59,12 +62,28 @@ struct RepairedLog {
     told: String,
     /// Which closed segments are missing or shortened.
     loss: Option<String>,
-    /// The log start offset according to the journals that were set aside.
+    /// The log start offset according to the checkpoints and journals.
     deleted_below: Offset,
+    /// The offsets from there on that the log lacks.
+    lost: OffsetRanges,
 }
 
 impl Repair<'_> {
     pub(super) fn run(&mut self) -> anyhow::Result<()> {
+        let has_unlisted_repair =
+            was_repaired(self.folder) && !lost_offsets::exists(&self.folder.path);
+        self.repair()?;
+        // Without a list, even an empty one, the broker searches the whole log for gaps.
+        match self.apply && self.checkpoints.is_some() && was_repaired(self.folder) {
+            true if has_unlisted_repair => lost_offsets::remove(&self.folder.path),
+            true if !lost_offsets::exists(&self.folder.path) => {
+                lost_offsets::add(&self.folder.path, None)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn repair(&mut self) -> anyhow::Result<()> {
         let id = match owner_of(self.folder) {
             Ok(id) => id,
             Err(error) => {
@@ -201,6 +220,19 @@ impl Repair<'_> {
                 && found.unreadable.is_none()
                 && !found.is_whole(segment.bytes)
         });
+        let deleted_below = deleted_below.max(known.log_start().unwrap_or_default());
+        let repaired_end = match place {
+            Some(place) if !accept => place.segment_base,
+            _ => standing.next_offset,
+        };
+        let lost = lost_offsets::find(deleted_below..repaired_end, &log.segments, &standing);
+        let mut scans = log.segments.iter().zip(&standing.segments);
+        let is_damaged = scans.any(|(segment, found)| !found.is_whole(segment.bytes));
+        let gives_up =
+            changes_closed || accept && (is_damaged || loss.is_some() || suspicion.is_some());
+        if gives_up && self.apply && checkpoints.is_some() && !lost.is_empty() {
+            lost_offsets::add(&self.folder.path, lost.iter())?;
+        }
         if let (Some(id), Some(checkpoints), true) = (id, checkpoints, changes_closed && self.apply)
         {
             // Do this first, so that startup after an interrupted repair does not mistake a
@@ -223,6 +255,7 @@ impl Repair<'_> {
         }
         repaired.loss = loss;
         repaired.deleted_below = deleted_below;
+        repaired.lost = lost;
         // Do not derive leader epochs from corrupt headers.
         let are_believed = standing
             .segments
@@ -528,10 +561,7 @@ impl Repair<'_> {
         }
         let first = self.folder.segments.first();
         let first = first.map_or(Offset::ZERO, |segment| segment.base_offset);
-        let log_start = known.map_or(first, |known| known.log_start.max(first));
-        let log_start = log_start
-            .max(repaired.deleted_below)
-            .min(standing.next_offset);
+        let log_start = first.max(repaired.deleted_below).min(standing.next_offset);
         let loss = repaired.loss.as_ref().map(|it| format!(", although {it}"));
         let what = format!(
             "serve it with what its segments hold, offsets {log_start} up to, but not including, \
@@ -543,14 +573,21 @@ impl Repair<'_> {
         if !self.step(&self.folder.path.clone(), what) {
             return Ok(());
         }
+        // Followers would take a later start for a deletion, so lost segments stay a gap.
+        let log_start = match check_metadata(self.root) {
+            Ok(Some(assignment)) if !assignment.replicated.contains(&id) => log_start,
+            _ => log_start.min(repaired.deleted_below),
+        };
         let (end, of_markers) = (standing.next_offset, path_of(standing.next_offset));
         let (mut kept, mut stands) = (kept.to_vec(), (segment_base, position, end));
         let endings = &repaired.endings;
         if endings.count > 0 {
+            // The other replicas may have other batches at the offsets of these markers.
+            let next_offset = Offset::new(end.get() + endings.count);
+            lost_offsets::add(&self.folder.path, Some(end..next_offset))?;
             write_markers(&of_markers, end, endings, quarantine)?;
             kept.retain(|(base, _)| *base < end);
             kept.push((end, &of_markers));
-            let next_offset = Offset::new(end.get() + endings.count);
             stands = (end, endings.markers.len() as u64, next_offset);
             repaired.transactions.end = next_offset;
             if !endings.entries.is_empty() {
@@ -564,6 +601,7 @@ impl Repair<'_> {
         let producers = remembered(&kept, known, end, &repaired.open)?;
         let active = path_of(segment_base);
         let block_crc = partial_block::crc(&active, position);
+        let known_epochs = known.map_or(&[][..], |it| &it.epochs);
         let place = PartitionPlace {
             // No journal entry may be replayed into this log.
             applied_sequence: u64::MAX,
@@ -572,10 +610,11 @@ impl Repair<'_> {
             next_offset,
             log_start,
             block_crc: block_crc.with_context(|| format!("cannot read {}", active.display()))?,
-            epochs: standing.epochs.clone(),
+            epochs: lost_offsets::epochs(&standing.epochs, known_epochs, &repaired.lost),
             producers: producers.with_transactions(repaired.transactions),
         };
-        checkpoints.accept(id, &place, quarantine)
+        let is_compacted = self.folder.path.join(FIRST_DIRTY).exists();
+        checkpoints.accept(id, &place, is_compacted, quarantine)
     }
 }
 

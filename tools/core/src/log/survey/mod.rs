@@ -40,6 +40,8 @@ pub(crate) struct SegmentScan {
     pub(crate) unreadable: Option<io::Error>,
     /// Whole batches that fit the log, in order.
     pub(crate) parts: Vec<Range<u64>>,
+    /// The offsets of each of the `parts`. One that begins its segment begins at the base offset.
+    pub(crate) offsets: Vec<Range<Offset>>,
     /// Header corrections for batches in `parts`.
     pub(crate) fixes: Vec<Fix>,
     /// Markers that were lost and are written again, in order. A repair fills it in.
@@ -174,12 +176,21 @@ impl SegmentScan {
             });
         }
         let end = seen.position + seen.size as u64;
-        match self.parts.last_mut() {
-            Some(last) if last.end == seen.position => last.end = end,
-            _ => self.parts.push(seen.position..end),
-        }
         let next = base_offset.get() + i64::from(seen.last_offset_delta) + 1;
         self.next_offset = Offset::new(next);
+        match self.parts.last_mut().zip(self.offsets.last_mut()) {
+            Some((last, offsets)) if last.end == seen.position => {
+                (last.end, offsets.end) = (end, self.next_offset);
+            }
+            _ => {
+                let first = match seen.position {
+                    0 => seen.segment_base,
+                    _ => base_offset,
+                };
+                self.parts.push(seen.position..end);
+                self.offsets.push(first..self.next_offset);
+            }
+        }
         true
     }
 }

@@ -16,6 +16,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use corelog_collections::{DynSort, InsertAll};
+use corelog_datadir::folder_check::Assignment;
 use corelog_log::ShardFile;
 use corelog_log::inspect::{Checkpoint, DATA_FOLDER, JOURNAL_FOLDER, START_CHECKPOINT};
 use corelog_protocol::PartitionIndex;
@@ -149,6 +150,28 @@ fn repair_command(path: &Path) -> String {
     format!("corelog log repair {} --apply", path.display())
 }
 
+/// A broker replaces corrupt batches from other replicas in more cases than it can insert the ones
+/// that a repair has removed.
+fn partition_remedy(
+    data: &DataDirectory,
+    dir: &PartitionDirectory,
+    id: Option<TopicPartition>,
+    assignment: Option<&Assignment>,
+) -> String {
+    let first = match assignment
+        .zip(id)
+        .is_some_and(|(it, id)| it.replicated.contains(&id))
+    {
+        true => {
+            "start the broker, which repairs this from the other replicas once it reads it. Only if \
+             its log says that they cannot help: "
+        }
+        false => "",
+    };
+    let (root, name) = (data.root.display(), dir.name());
+    format!("{first}corelog log repair {root} --partition {name} --apply")
+}
+
 struct Verify<'a> {
     read_records: bool,
     findings: Findings,
@@ -190,11 +213,7 @@ impl Verify<'_> {
                 let what = format!("it is the same partition as {}", other.path.display());
                 self.findings.add(Finding::damage(&partition.path, what));
             }
-            let remedy = format!(
-                "corelog log repair {} --partition {} --apply",
-                dir.root.display(),
-                partition.name()
-            );
+            let remedy = partition_remedy(dir, partition, owner, assignment.as_ref());
             let known = owner.map(|owner| journal.known(owner)).unwrap_or_default();
             self.partition(partition, known, &remedy);
             let is_here = |id: &TopicPartition| {
@@ -211,7 +230,7 @@ impl Verify<'_> {
                 self.findings.add(finding.with_remedy(&remedy));
             }
         }
-        self.suspects(dir, &journal, &owners);
+        self.suspects(dir, &journal, &owners, assignment.as_ref());
         let (root, findings) = (&dir.root, &mut self.findings);
         metadata::check_directories(root, assignment.as_ref(), &journal, &owners, findings);
     }
@@ -221,17 +240,16 @@ impl Verify<'_> {
         dir: &DataDirectory,
         journal: &JournalState,
         owners: &BTreeMap<TopicPartition, &PartitionDirectory>,
+        assignment: Option<&Assignment>,
     ) {
         let suspects = journal.start.iter().flat_map(|start| &start.suspects);
         for suspect in suspects {
             let owner = owners.get(&suspect.topic_partition);
             let (path, remedy) = match owner {
                 Some(owner) => {
-                    let remedy = format!(
-                        "corelog log repair {} --partition {} --accept --apply",
-                        dir.root.display(),
-                        owner.name()
-                    );
+                    let remedy =
+                        partition_remedy(dir, owner, Some(suspect.topic_partition), assignment);
+                    let remedy = remedy.replace(" --apply", " --accept --apply");
                     (owner.path.clone(), Some(remedy))
                 }
                 None => (dir.root.join(DATA_FOLDER), None),
@@ -319,7 +337,8 @@ impl Verify<'_> {
     /// Checks a partition's non-segment files.
     fn others(&mut self, dir: &PartitionDirectory) {
         /// Names of Kafka's and our files.
-        const KNOWN: [&str; 4] = [
+        const KNOWN: [&str; 5] = [
+            corelog_log::LOST_OFFSETS,
             "partition.metadata",
             "leader-epoch-checkpoint",
             "cleaner-offset-checkpoint",

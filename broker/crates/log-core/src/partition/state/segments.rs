@@ -99,6 +99,12 @@ impl LogState {
         self.insert_replacement(by);
     }
 
+    /// Adds a closed segment whose base offset lies in a gap between segments.
+    pub fn insert_into_gap(&mut self, segment: &Rc<Segment>) {
+        let end = self.insert_replacement(segment);
+        self.gaps.allow_anywhere(end);
+    }
+
     /// Allows offset gaps within segments, below `end`.
     pub fn allow_gaps_below(&mut self, end: Offset) {
         self.gaps.allow_within_segments(end);

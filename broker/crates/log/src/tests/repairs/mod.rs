@@ -6,6 +6,7 @@
 
 mod compacted;
 mod damaged;
+mod gaps;
 mod moved;
 mod moved_reads;
 mod scrub;

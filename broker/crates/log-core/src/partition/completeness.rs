@@ -1,0 +1,105 @@
+//! What is known about the committed records that a log lacks. The shard's `backfill` asks the other
+//! replicas for them, and updates this state.
+
+use std::cell::{Cell, RefCell};
+use std::io;
+
+use corelog_protocol::{LeaderEpoch, Offset};
+
+use super::{OffsetRanges, PartitionLog};
+use crate::ReadError;
+
+/// The file in a partition's directory that stores [`Completeness::lost`].
+pub const LOST_OFFSETS: &str = "lost-offsets";
+
+#[derive(Default)]
+pub struct Completeness {
+    /// The offsets that a repair gave up, here or on the leader that this log was copied from.
+    pub lost: RefCell<OffsetRanges>,
+    /// Reads fail at these offsets rather than skip them, because another replica may have them.
+    pub withheld: RefCell<OffsetRanges>,
+    /// A log start offset that may be the result of a loss. It means nothing once the start moves on.
+    pub suspect_start: Cell<Option<Offset>>,
+    /// A replica that has not answered may have the lost offsets.
+    pub has_absent_replica: Cell<bool>,
+    /// The leader of this epoch lacks offsets that this log has.
+    pub needed_in: Cell<Option<LeaderEpoch>>,
+    pub provenance: Cell<Provenance>,
+    /// The other replicas are being asked, and their batches inserted. The log is not compacted
+    /// meanwhile, and as a leader it has no follower discard its log.
+    pub is_backfilling: Cell<bool>,
+    /// Compaction may have changed the log, whatever `cleanup.policy` is now.
+    pub was_compacted: Cell<bool>,
+}
+
+/// How a log came to be, which tells whether [`Completeness::lost`] names all that it lacks.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Provenance {
+    /// Nothing shows that anything but this broker's appends made it.
+    #[default]
+    Appended,
+    /// It has the file [`LOST_OFFSETS`].
+    Marked,
+    /// It was repaired, but that file is corrupt, or the tool was too old to write it.
+    RepairedWithoutMark,
+    /// Its segments were put there by an import or by hand.
+    Adopted,
+}
+
+#[doc(hidden)]
+impl PartitionLog {
+    /// Whether a gap may be the work of compaction.
+    pub fn may_be_compacted(&self) -> bool {
+        self.completeness.was_compacted.get() || self.state().config().compaction.is_some()
+    }
+
+    /// Where a read of `from..until` must end.
+    #[inline]
+    pub(crate) fn end_before_withheld(&self, from: Offset, until: Offset) -> Offset {
+        let withheld = self.completeness.withheld.borrow();
+        match withheld.is_empty() {
+            true => until,
+            false => (withheld.first_within(from..until)).map_or(until, |it| it.start),
+        }
+    }
+
+    /// Clients retry after this error.
+    #[cold]
+    pub(crate) fn withheld_at(&self, offset: Offset) -> ReadError {
+        ReadError::Io {
+            path: self.dir().to_owned(),
+            source: io::Error::other(format!(
+                "this replica may lack records from offset {offset} on, and is getting them from \
+                 the other replicas: try again"
+            )),
+        }
+    }
+
+    /// Where an upload of `from..until` must end. All replicas delete what is uploaded, so lost
+    /// offsets wait for an absent one, unless the disk needs the room.
+    pub(crate) fn end_of_upload(&self, from: Offset, until: Offset) -> Offset {
+        let lost = self.completeness.lost.borrow().first_within(from..until);
+        let may_wait =
+            || self.completeness.has_absent_replica.get() && !self.resources.disk_space.is_scarce();
+        lost.filter(|_| may_wait()).map_or(until, |it| it.start)
+    }
+
+    /// What followers get in place of the log start offset `start`. A suspect one must not delete
+    /// their records.
+    #[inline]
+    pub fn start_to_replicate(&self, start: Offset) -> Offset {
+        match self.completeness.suspect_start.get() == Some(start) {
+            true => Offset::ZERO,
+            false => start,
+        }
+    }
+
+    /// Lowers a log start offset that retention has chosen, if lost offsets lie just below it. Their
+    /// age is unknown here, so they expire with the segment after them.
+    pub fn start_keeping_lost_offsets(&self, start: Offset) -> Offset {
+        let lost = self.completeness.lost.borrow();
+        let last = lost.iter().find(|it| it.start < start && start <= it.end);
+        let start = last.map_or(start, |it| it.start);
+        self.end_before_withheld(Offset::ZERO, start)
+    }
+}

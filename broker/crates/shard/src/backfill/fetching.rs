@@ -1,0 +1,140 @@
+//! Asks one other replica for a log's lost and suspect offsets, and inserts what it has.
+
+use std::ops::Range;
+
+use corelog_log::gaps::Insertion;
+use corelog_log::{OffsetRanges, RepairBatches, RepairError};
+use corelog_protocol::record::split_batches;
+use corelog_protocol::{Offset, RouteHint};
+
+use super::calls::{CompareOffsets, ReplicaState, lost_offsets};
+use super::{Backfill, Phase, is_unmarked};
+use crate::state::ShardState;
+
+/// Another replica on a live broker, which has answered.
+pub(super) struct Source {
+    pub(super) route: RouteHint,
+    pub(super) state: ReplicaState,
+    /// The offsets at which its compacted log has no batch. It may have copied that gap from here.
+    pub(super) empty: OffsetRanges,
+    /// The offsets for which it has batches that could not be inserted.
+    pub(super) unfit: OffsetRanges,
+    /// Why the last of them could not.
+    pub(super) error: Option<RepairError>,
+}
+
+impl Backfill {
+    /// Returns `None` if the replica does not answer.
+    pub(super) async fn ask(&self, shard: &ShardState, route: RouteHint) -> Option<Source> {
+        let call = CompareOffsets {
+            partition: self.log.id(),
+            lost: lost_offsets(&self.log),
+            suspect_start: self.log.completeness.suspect_start.get(),
+            leader_epoch: shard.replicas.led(self.log.id()).map(|(_, epoch)| epoch),
+        };
+        let state = match shard.call(route, &call, shard.repair_call_timeout()).await {
+            Err(error) if error.is_unknown_call() => ReplicaState {
+                // Retention is the likelier cause, unless this log is known to have been changed.
+                accounts_for_start: is_unmarked(&self.log).then_some(false),
+                ..ReplicaState::default()
+            },
+            response => response.ok()?,
+        };
+        Some(Source {
+            route,
+            state,
+            empty: OffsetRanges::default(),
+            unfit: OffsetRanges::default(),
+            error: None,
+        })
+    }
+
+    /// Returns false if it stays unknown what the source has.
+    pub(super) async fn fetch_all(&self, shard: &ShardState, source: &mut Source) -> bool {
+        let mut wanted = self.wanted();
+        source
+            .state
+            .lost
+            .iter()
+            .for_each(|it| wanted.remove(it.clone()));
+        if source.state.accounts_for_start != Some(false) {
+            wanted.remove(Offset::ZERO..self.log.log_start_offset());
+        }
+        for mut offsets in wanted.iter() {
+            let mut source_end = offsets.end;
+            while !offsets.is_empty() {
+                let _only_one = shard.backfills.insertions.acquire(1).await;
+                let phase = self.phase.get();
+                match self
+                    .fetch(shard, source, offsets.clone(), &mut source_end)
+                    .await
+                {
+                    Ok(next) => offsets.start = next,
+                    Err(RepairError::Interrupted) => return false,
+                    Err(error) => {
+                        // The source must not be kept from copying the rest.
+                        source
+                            .unfit
+                            .insert(offsets.start..offsets.end.min(source_end));
+                        self.set_phase(phase);
+                        source.error = Some(error);
+                        break;
+                    }
+                }
+            }
+        }
+        true
+    }
+
+    /// Inserts the source's first batches of `offsets`, and returns where to continue. Sets
+    /// `source_end` to where the source's log ends.
+    async fn fetch(
+        &self,
+        shard: &ShardState,
+        source: &mut Source,
+        offsets: Range<Offset>,
+        source_end: &mut Offset,
+    ) -> Result<Offset, RepairError> {
+        let (mut insertion, mut complete) = (Insertion::default(), OffsetRanges::default());
+        let (log, mut from) = (&self.log, offsets.start);
+        while from < offsets.end && !insertion.is_full(log) {
+            let read = shard.fetch_for_repair(source.route, log.id(), from..offsets.end, false);
+            let read = match read.await {
+                Ok(None) if !source.state.is_damaged => return Err(RepairError::Interrupted),
+                Err(error) if !error.is_unknown_call() => return Err(RepairError::Interrupted),
+                read => read.ok().flatten(),
+            };
+            let Some(read) = read.filter(|it| it.from < it.next_offset.min(offsets.end)) else {
+                from = offsets.end;
+                break;
+            };
+            from = read.next_offset.min(offsets.end);
+            let held = self.offsets_in(&read, from);
+            if held.is_empty() {
+                continue;
+            }
+            *source_end = read.end_offset;
+            self.set_phase(Phase::Asking);
+            insertion.add(log, &read).await?;
+            match read.batches.is_empty() {
+                true => source.empty.extend(held.iter()),
+                false => complete.extend(held.iter()),
+            }
+        }
+        insertion.write(log).await?;
+        complete.iter().for_each(|it| self.record_complete(it));
+        Ok(from)
+    }
+
+    /// The offsets below `end` of which the source has lost nothing.
+    fn offsets_in(&self, read: &RepairBatches, end: Offset) -> OffsetRanges {
+        let mut offsets = OffsetRanges::default();
+        let batches = split_batches(&read.batches).map_while(Result::ok);
+        offsets.extend(batches.map(|it| it.base_offset()..it.next_offset()));
+        // Only a read of an open log's committed batches has `aborted`.
+        if self.log.may_be_compacted() && read.aborted.is_some() {
+            offsets.insert(read.from..end);
+        }
+        offsets
+    }
+}

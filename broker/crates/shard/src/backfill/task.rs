@@ -1,0 +1,311 @@
+//! The task of one log: rounds of asking the other replicas, until it has no lost or suspect offsets.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_collections::DynSort;
+use corelog_log::{OffsetRanges, Provenance, RepairError, gaps};
+use corelog_metadata::PartitionImage;
+use corelog_protocol::{BrokerId, Offset, RouteHint};
+use corelog_runtime::{Instant, now, timeout};
+
+use super::decision::{Decision, decide};
+use super::fetching::Source;
+use super::{Backfill, MAX_RANGES, Phase, is_unmarked};
+use crate::ownership::route_to;
+use crate::state::ShardState;
+
+/// Brokers that restart together are not all live at once. Readers wait this long for a replica
+/// outside the ISR.
+const ABSENT_REPLICA_WAIT: Duration = Duration::from_secs(10);
+/// The backoff between rounds. It doubles while nothing changes.
+const BACKOFF: Duration = Duration::from_millis(100);
+const MAX_UNSETTLED_BACKOFF: Duration = Duration::from_secs(2);
+const MAX_BACKOFF: Duration = Duration::from_secs(60 * 60);
+/// How often a backoff checks for new lost or suspect offsets.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+struct Task {
+    shard: Rc<ShardState>,
+    backfill: Rc<Backfill>,
+    began: Instant,
+    /// What the file `lost-offsets` is known to hold.
+    stored: Option<OffsetRanges>,
+    /// The last message about the log.
+    reported: String,
+}
+
+pub(super) async fn run(shard: Rc<ShardState>, backfill: Rc<Backfill>) {
+    let log = &backfill.log;
+    if is_unmarked(log) && !log.may_be_compacted() {
+        backfill.narrow_suspect_gaps().await;
+    }
+    let mut task = Task {
+        shard: Rc::clone(&shard),
+        backfill: Rc::clone(&backfill),
+        began: now(),
+        stored: Some(log.completeness.lost.borrow().clone()).filter(OffsetRanges::is_empty),
+        reported: String::new(),
+    };
+    let mut backoff = BACKOFF;
+    while log.is_open() && !log.is_going_away() {
+        let before = task.circumstances();
+        task.store().await;
+        task.round().await;
+        task.store().await;
+        let max_backoff = match (backfill.phase.get(), backfill.is_paused.get()) {
+            (Phase::Settled, false) if backfill.wanted().is_empty() => break,
+            (Phase::Settled, false) => MAX_BACKOFF,
+            _ => MAX_UNSETTLED_BACKOFF,
+        };
+        let until = now() + backoff.min(max_backoff);
+        while now() < until && task.circumstances() == before && !log.is_going_away() {
+            let wait = POLL_INTERVAL.min(until.duration_since(now()));
+            let _ = timeout(wait, shard.metadata.changed()).await;
+        }
+        backoff = match task.circumstances() == before {
+            true => max_backoff.min(backoff * 2),
+            false => BACKOFF,
+        };
+    }
+    shard.backfills.end(&backfill);
+}
+
+impl Backfill {
+    /// Replaces the range in which a log may have gaps by the gaps themselves.
+    async fn narrow_suspect_gaps(&self) {
+        let (log, mut from) = (&self.log, Offset::ZERO);
+        for segment in log.segments() {
+            let offsets = from.max(log.log_start_offset())..segment.end_offset;
+            from = segment.end_offset;
+            if self
+                .suspect_gaps
+                .borrow()
+                .first_within(offsets.clone())
+                .is_none()
+            {
+                continue;
+            }
+            let gaps = gaps::find(log, segment.base_offset, f64::INFINITY).await;
+            // Otherwise all batches of the segment are compared.
+            if let Ok(gaps) = gaps
+                && self.suspect_gaps.borrow().iter().len() + gaps.len() < MAX_RANGES
+            {
+                for set in [&self.suspect_gaps, &log.completeness.withheld] {
+                    set.borrow_mut().remove(offsets.clone());
+                    set.borrow_mut().extend(gaps.iter().cloned());
+                }
+            }
+        }
+    }
+}
+
+impl Task {
+    async fn round(&mut self) {
+        let (shard, backfill) = (Rc::clone(&self.shard), Rc::clone(&self.backfill));
+        let (id, own) = (backfill.log.id(), shard.broker_id());
+        let Some(partition) = self.partition() else {
+            return;
+        };
+        let asked = backfill.wanted();
+        let sources = self.fetch_from_all(&partition).await;
+        let wanted = backfill.wanted();
+        let is_current = self
+            .partition()
+            .is_some_and(|it| it.leader_epoch == partition.leader_epoch);
+        // The next round follows at once, and tells the other replicas what is still lost.
+        if !is_current || wanted != asked || !backfill.log.is_open() {
+            if wanted != asked {
+                backfill.set_phase(Phase::Asking);
+            }
+            return;
+        }
+        if shard.replicas.damaged().contains(id) {
+            return backfill.set_phase(Phase::Waiting);
+        }
+        let has_answered = |broker: &BrokerId| {
+            *broker == own || sources.iter().any(|it| it.route.broker == *broker)
+        };
+        let all_answered = partition.replicas.iter().all(has_answered);
+        let leader_answered = partition.leader.as_ref().is_some_and(has_answered);
+        let awaits_answers = !wanted.is_empty()
+            && !(leader_answered
+                && partition.in_sync_replicas.iter().all(has_answered)
+                && (all_answered || self.began.elapsed() >= ABSENT_REPLICA_WAIT));
+
+        backfill
+            .log
+            .completeness
+            .has_absent_replica
+            .set(!all_answered);
+        let decision = decide(own, &partition, &sources);
+        let mut withheld = OffsetRanges::default();
+        if decision != Decision::Serve {
+            sources
+                .iter()
+                .for_each(|it| withheld.extend(it.unfit.iter()));
+        }
+        if awaits_answers {
+            let before = backfill.log.completeness.withheld.borrow();
+            withheld.extend(
+                wanted
+                    .iter()
+                    .filter(|it| before.first_within(it.clone()).is_some()),
+            );
+        }
+        backfill.set_phase(match decision {
+            Decision::Serve if withheld.is_empty() => Phase::Settled,
+            Decision::Serve => Phase::Asking,
+            _ => Phase::Waiting,
+        });
+        backfill.log.completeness.withheld.replace(withheld);
+        match decision {
+            Decision::Serve | Decision::Wait if !leader_answered && !wanted.is_empty() => {}
+            Decision::Serve | Decision::Wait => backfill.is_paused.set(false),
+            Decision::LeaveIsr | Decision::CopyAgain(_) => backfill.is_paused.set(true),
+        }
+        shard.reassign_replication_role(id);
+
+        let holder = sources.iter().find(|it| !it.unfit.is_empty());
+        if holder.is_none() && !awaits_answers {
+            self.dismiss_suspicions(&partition, &sources);
+        }
+        self.report(decision, holder);
+        match decision {
+            Decision::CopyAgain(fault) => drop(shard.replicas.damaged().record(id, fault)),
+            // The next round repeats it after a failure.
+            Decision::LeaveIsr if partition.isr_and_elr().any(|it| it == own) => {
+                let _ = shard.report_corrupt(&[id]).await;
+            }
+            _ => {}
+        }
+    }
+
+    /// Forgets what `sources`, of which none has more than this log, are enough to explain.
+    fn dismiss_suspicions(&self, partition: &PartitionImage, sources: &[Source]) {
+        let backfill = &self.backfill;
+        let intact = || sources.iter().filter(|it| !it.state.is_damaged);
+        let are_all = intact().count() + 1 == partition.replicas.len();
+        let confirms_start = |it: &Source| {
+            it.state.accounts_for_start == Some(true) || partition.leader == Some(it.route.broker)
+        };
+        if are_all || intact().any(confirms_start) {
+            backfill.log.completeness.suspect_start.take();
+        }
+        if are_all {
+            backfill.suspect_gaps.take();
+            let compacted = sources.iter().flat_map(|it| it.empty.iter());
+            compacted.for_each(|it| backfill.record_complete(it));
+        }
+    }
+
+    /// Returns the replicas that have answered.
+    async fn fetch_from_all(&self, partition: &PartitionImage) -> Vec<Source> {
+        let (shard, backfill, log) = (&self.shard, &self.backfill, &self.backfill.log);
+        // A follower with an earlier start may only have missed a deletion. So it is believed only by
+        // a leader that has another reason to doubt its own.
+        let leads = partition.leader == Some(shard.broker_id());
+        if leads && !is_unmarked(log) && backfill.phase.get() == Phase::Settled {
+            log.completeness.suspect_start.take();
+        }
+        let mut asked = Vec::new();
+        for route in self.live_replicas(partition) {
+            asked.extend(backfill.ask(shard, route).await);
+        }
+        if !log.may_be_compacted() && asked.iter().any(|it| it.state.is_compacted) {
+            // This log is a copy of one that was compacted under an earlier `cleanup.policy`.
+            log.completeness.was_compacted.set(true);
+            backfill.suspect_gaps.take();
+        }
+        let mut sources = Vec::new();
+        for mut source in asked {
+            if !leads && partition.leader != Some(source.route.broker) {
+                source.state.accounts_for_start = None;
+            }
+            if backfill.fetch_all(shard, &mut source).await {
+                sources.push(source);
+            }
+        }
+        sources
+    }
+
+    fn partition(&self) -> Option<PartitionImage> {
+        let (image, id) = (self.shard.image(), self.backfill.log.id());
+        Some(image.partition(id.topic_id, id.partition)?.1.clone())
+    }
+
+    /// The other replicas, those in the ISR first.
+    fn live_replicas(&self, partition: &PartitionImage) -> Vec<RouteHint> {
+        let (image, id) = (self.shard.image(), self.backfill.log.id());
+        let others = partition.replicas.iter().copied();
+        let live = others.filter(|it| *it != self.shard.broker_id() && image.is_live(*it));
+        let mut routes: Vec<_> = live.filter_map(|it| route_to(&image, it, id)).collect();
+        routes.dyn_sort_by_key(|it| !partition.in_sync_replicas.contains(&it.broker));
+        routes
+    }
+
+    /// What makes another round worthwhile when it changes.
+    fn circumstances(&self) -> impl PartialEq + use<> {
+        let replicas = self
+            .partition()
+            .map(|it| (it.partition_epoch, self.live_replicas(&it)));
+        let lost = self.backfill.log.completeness.lost.borrow().clone();
+        (replicas, lost, self.backfill.wanted())
+    }
+
+    /// Writes the lost offsets if they have changed. A log without a mark gets one, even an empty
+    /// one, once it has been compared. The next round repeats a write that failed.
+    async fn store(&mut self) {
+        let (log, wanted) = (&self.backfill.log, self.backfill.wanted());
+        let lost = log.completeness.lost.borrow().clone();
+        let (is_compared, provenance) = (wanted == lost, &log.completeness.provenance);
+        if is_compared && provenance.get() == Provenance::Adopted {
+            provenance.set(Provenance::Appended);
+        }
+        let is_due = match is_unmarked(log) {
+            true => is_compared,
+            false => self.stored.as_ref() != Some(&lost),
+        };
+        if is_due {
+            match gaps::store_lost_offsets(log).await {
+                Ok(()) => self.stored = Some(lost),
+                Err(RepairError::Interrupted) => {}
+                Err(error) => {
+                    tracing::warn!("the lost offsets of a log were not recorded: {error}")
+                }
+            }
+        }
+    }
+
+    /// `holder` has batches that could not be inserted.
+    fn report(&mut self, decision: Decision, holder: Option<&Source>) {
+        let log = &self.backfill.log;
+        let lost = log.completeness.lost.borrow();
+        let mut offsets = holder.map_or(&*lost, |it| &it.unfit).iter();
+        let Some(first) = offsets
+            .next()
+            .filter(|_| self.backfill.phase.get() != Phase::Asking)
+        else {
+            return;
+        };
+        let cause = match holder.and_then(|it| Some((it.route.broker, it.error.as_ref()?))) {
+            Some((broker, error)) => format!("Broker {broker} has them, but {error}"),
+            None => "No live replica has them".to_owned(),
+        };
+        let effect = match decision {
+            Decision::Serve => "Consumers skip them",
+            Decision::Wait => "Consumers wait for them until that broker leads",
+            Decision::LeaveIsr => "This replica leaves the ISR",
+            Decision::CopyAgain(_) => "This replica is copied again",
+        };
+        let (start, end) = (first.start, first.end);
+        let message = format!(
+            "this replica lacks records of offsets {start} up to, but not including, {end}. {cause}. {effect}"
+        );
+        if message != self.reported {
+            let partition = log.dir().file_name().unwrap_or_default().display();
+            tracing::warn!(%partition, further_ranges = offsets.len(), "{message}");
+            self.reported = message;
+        }
+    }
+}
