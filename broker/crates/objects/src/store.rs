@@ -18,7 +18,7 @@ pub(crate) const PAGE_KEYS: usize = 1000;
 /// A *key* is names joined by `/`. A *prefix* is a key that stands for everything below it, or is
 /// empty for the whole store: `a/b` covers `a/b/c`, but not `a/bc`.
 ///
-/// A call retries a few times within a second or so; longer retries are the caller's. Dropping its
+/// A call retries a few times within a few seconds; longer retries are the caller's. Dropping its
 /// future cancels it, though a change may still take effect.
 #[derive(Debug, Clone)]
 pub struct ObjectStore(pub(crate) Backend);
@@ -95,7 +95,7 @@ impl ObjectStore {
     /// because a retry conflicts with its own first try.
     ///
     /// Only a [probe](Self::probe) tells whether a store honours the condition. In a folder it
-    /// excludes only other conditional writes. GCS takes one write a second to a key.
+    /// excludes only other conditional writes. GCS and R2 take one write a second to a key.
     pub fn put_if<'a>(
         &'a self,
         key: &'a str,

@@ -96,7 +96,29 @@ impl Client {
     ) -> Result<GetResult, StoreError> {
         let mut options = GetOptions::new().with_range(range);
         options.extensions.insert(Download);
-        self.explained(self.store.get_opts(path, options).await)
+        match self.store.get_opts(path, options).await {
+            Ok(answer) => Ok(answer),
+            Err(error) => Err(self.explain_for(path, &error).await),
+        }
+    }
+
+    /// Older versions of Ceph deny access to a key that does not exist. A listing tells that from a
+    /// lacking right.
+    async fn explain_for(&self, path: &Path, error: &object_store::Error) -> StoreError {
+        let error = self.secrets.explain(error);
+        let (ErrorKind::Denied, Medium::Cloud(pages)) = (error.kind(), &self.medium) else {
+            return error;
+        };
+        let options = PaginatedListOptions::default();
+        let page = pages.list_paginated(Some(path.as_ref()), options).await;
+        let is_absent = page.is_ok_and(|page| {
+            page.page_token.is_none_or(|token| token.is_empty())
+                && page.result.objects.iter().all(|it| it.location != *path)
+        });
+        match is_absent {
+            true => StoreError::new(ErrorKind::NotFound, "the store lists no such object"),
+            false => error,
+        }
     }
 
     /// The library would allocate whatever length the store claims.
@@ -199,7 +221,10 @@ impl Client {
     pub(super) async fn copy(&self, from: &str, to: &str) -> Result<(), StoreError> {
         let source = self.path(from)?;
         if let Medium::Cloud(_) = self.medium {
-            return self.explained(self.store.copy(&source, &self.path(to)?).await);
+            return match self.store.copy(&source, &self.path(to)?).await {
+                Ok(()) => Ok(()),
+                Err(error) => Err(self.explain_for(&source, &error).await),
+            };
         }
         // The library would make a hard link: some mounts have none, and damage would reach both.
         let file = self.explained(self.store.get(&source).await)?;
@@ -217,11 +242,19 @@ impl Client {
             let unanswered = || StoreError::other("the store did not answer for every key");
             return Err(error.map_or_else(unanswered, |error| self.secrets.explain(error)));
         }
-        let outcome = |result| match self.explained(result) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        };
-        Ok(results.into_iter().map(outcome).collect())
+        let (mut outcomes, mut has_failed) = (Vec::new(), false);
+        for (key, result) in keys.iter().zip(results) {
+            let error = match result {
+                Ok(_) => None,
+                // A store that refuses all deletes must not get a listing for each key.
+                Err(error) if has_failed => Some(self.secrets.explain(&error)),
+                Err(error) => Some(self.explain_for(&self.path(key)?, &error).await),
+            };
+            let error = error.filter(|it| it.kind() != ErrorKind::NotFound);
+            has_failed |= error.is_some();
+            outcomes.push(error.map_or(Ok(()), Err));
+        }
+        Ok(outcomes)
     }
 
     pub(super) fn path(&self, key: &str) -> Result<Path, StoreError> {

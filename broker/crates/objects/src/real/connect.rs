@@ -23,9 +23,6 @@ use crate::{StoreConfig, StoreError};
 /// who reports it.
 const RETRIES: usize = 3;
 
-/// GCS takes one write a second to a key, which the retries must outlast.
-const GOOGLE_BACKOFF_MIN: Duration = Duration::from_millis(400);
-
 /// Blocks, because building reads certificates and key files.
 pub(super) fn connect(
     config: &StoreConfig,
@@ -97,7 +94,7 @@ fn build(
     secrets: Secrets,
 ) -> object_store::Result<Client> {
     let url = &config.url;
-    let mut retry = RetryConfig {
+    let retry = RetryConfig {
         backoff: BackoffConfig {
             max_backoff: Duration::from_secs(1),
             ..BackoffConfig::default()
@@ -105,9 +102,6 @@ fn build(
         max_retries: RETRIES,
         retry_timeout: config.timeout,
     };
-    if url.scheme == Scheme::Google {
-        retry.backoff.init_backoff = GOOGLE_BACKOFF_MIN;
-    }
     // The three builders share their methods' names, but no trait.
     macro_rules! configured {
         ($builder:ident, $with_bucket:ident) => {{

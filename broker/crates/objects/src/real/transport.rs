@@ -2,6 +2,8 @@
 //! So every response but an object's contents is limited in size and [checked](super::answers)
 //! first.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use futures_util::TryStreamExt;
 use http::{Method, StatusCode};
@@ -16,6 +18,10 @@ use super::checksum::Checksum;
 
 /// Twice a page of Azure's 5,000 names, each of the greatest length.
 const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// GCS and R2 take one write a second for a key, and answer others with status 429. All of the
+/// library's retries would fall into that second.
+const THROTTLED_WRITE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Marks a request for an object, whose caller bounds the answer.
 #[derive(Clone, Copy)]
@@ -83,13 +89,16 @@ impl HttpService for CheckingClient {
             let added = checksum.add_to(&mut request).await;
             added.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
         }
-        let call = Call::of(&request);
+        let (call, writes) = (Call::of(&request), !request.method().is_safe());
         let response = self.0.execute(request).await.map_err(retried_if_reset)?;
         let (mut head, body) = response.into_parts();
         if head.status.is_success() && matches!(call, Call::Download) {
             return Ok(HttpResponse::from_parts(head, body));
         }
         let body = read(body).await?;
+        if writes && head.status == StatusCode::TOO_MANY_REQUESTS {
+            tokio::time::sleep(THROTTLED_WRITE_PAUSE).await;
+        }
         let text = || String::from_utf8_lossy(&body);
         let checked = match call {
             _ if !head.status.is_success() => Ok(None),

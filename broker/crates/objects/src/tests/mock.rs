@@ -1,6 +1,9 @@
 //! Answers from S3's documentation that a real server does not give on demand.
 
+use std::time::Duration;
+
 use tokio::net::TcpListener;
+use tokio::time::Instant;
 
 use super::{put, s3_config, wire};
 use crate::{ErrorKind, ObjectStore};
@@ -241,4 +244,61 @@ async fn a_bulk_delete_and_a_conditional_put_are_repeated_after_a_reset() {
     let store = ObjectStore::new(s3_config("s3://bucket", &endpoint, KEY_ID, "the-secret"));
     store.delete(&["a".to_owned()]).await.unwrap();
     store.put_if("a", "1".into(), None).await.unwrap();
+}
+
+const DENIED: &str = "<Error><Code>AccessDenied</Code></Error>";
+
+/// Older versions of Ceph answer 403 for a missing key.
+#[tokio::test]
+async fn a_denied_key_is_missing_only_if_a_whole_listing_lacks_it() {
+    let page = |key, rest| {
+        format!(
+            "<ListBucketResult><Contents><Key>{key}</Key><Size>7</Size>\
+             <LastModified>2026-01-01T00:00:00Z</LastModified></Contents>{rest}</ListBucketResult>"
+        )
+    };
+    let more = "<NextContinuationToken>1</NextContinuationToken>";
+    let undeleted =
+        "<DeleteResult><Error><Key>a</Key><Code>AccessDenied</Code></Error></DeleteResult>";
+    for (listing, kind) in [
+        (
+            (200, "<ListBucketResult></ListBucketResult>"),
+            ErrorKind::NotFound,
+        ),
+        ((200, &page("ab", "")), ErrorKind::NotFound),
+        ((200, &page("a", "")), ErrorKind::Denied),
+        ((200, &page("ab", more)), ErrorKind::Denied),
+        ((403, DENIED), ErrorKind::Denied),
+    ] {
+        let mut answers = [(403, DENIED), listing].repeat(3);
+        answers.extend([(200, undeleted), listing]);
+        let store = answering(&answers).await;
+        let errors = [
+            store.get("a", 9).await.unwrap_err(),
+            store.get_versioned("a", 9).await.unwrap_err(),
+            store.copy("a", "b").await.unwrap_err(),
+        ];
+        assert_eq!(errors.map(|it| it.kind()), [kind; 3], "{listing:?}");
+        let deleted = store.delete(&["a".to_owned()]).await;
+        assert_eq!(deleted.is_ok(), kind == ErrorKind::NotFound, "{listing:?}");
+    }
+}
+
+/// The probe writes one key several times in a row, which R2 and GCS throttle.
+#[tokio::test]
+async fn writes_succeed_on_a_store_that_takes_one_a_second_for_a_key() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        let mut free_at = Instant::now();
+        loop {
+            let socket = listener.accept().await.unwrap().0;
+            let status = if Instant::now() < free_at { 429 } else { 200 };
+            free_at = Instant::now() + Duration::from_secs(1);
+            wire::respond(socket, &wire::answer(status, "")).await;
+        }
+    });
+    let store = ObjectStore::new(s3_config("s3://bucket", &endpoint, KEY_ID, "the-secret"));
+    put(&store, "a", "1").await;
+    store.put_if("a", "2".into(), None).await.unwrap();
 }
