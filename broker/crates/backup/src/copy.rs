@@ -232,6 +232,9 @@ impl<'a> LogCopy<'a> {
         self.source
             .confirm_gaps(self.source_log, index, Some(&planned), &mut listed)
             .await?;
+        self.source
+            .prefer_sources(self.source_log, index, Some(&planned), &mut listed.objects)
+            .await?;
         let list = listed.list(Some(&planned));
         let start = list.start_after_sweep(planned.start..Offset::MAX, listed.marked_start);
         let end = list.contiguous_end(start);

@@ -16,6 +16,7 @@ mod error;
 mod owner;
 mod read;
 mod relisting;
+mod replacements;
 mod verify;
 mod write;
 

@@ -11,7 +11,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 
 use crate::copy::DOWNLOADS_AT_ONCE;
 use crate::relisting::{Listed, PASSES_MAX};
-use crate::{BackupError, ClusterStore};
+use crate::{BackupError, ClusterStore, Unreadable};
 
 /// The objects that a reader or a restore would use, and what is wrong with them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -21,6 +21,8 @@ pub struct Verified {
     pub bytes: u64,
     /// By partition and offset.
     pub findings: Vec<Finding>,
+    /// Damaged objects that no reader needs, because others have their offsets.
+    pub passed_over: Vec<Unreadable>,
 }
 
 /// Offsets that cannot be read.
@@ -80,6 +82,7 @@ impl ClusterStore {
             all.objects += verified.objects;
             all.bytes = all.bytes.saturating_add(verified.bytes);
             all.findings.extend(verified.findings);
+            all.passed_over.extend(verified.passed_over);
         }
         all.findings
             .dyn_sort_by_key(|it| (it.partition, it.offsets.start));
@@ -105,16 +108,20 @@ impl ClusterStore {
                 .unwrap_or_default(),
         };
         let (mut downloaded, mut passes) = (Downloaded::new(), 0);
+        let mut passed_over = Vec::new();
         let (objects, gaps) = loop {
             self.confirm_gaps(prefix, partition, recorded, &mut listed)
                 .await?;
             if is_running && recorded.is_some() {
                 listed.marked_start = Offset::ZERO;
             }
-            let (objects, gaps) = serving(&listed, recorded);
             let Some(at_once) = downloads else {
-                break (objects, gaps);
+                break serving(&listed, recorded);
             };
+            passed_over = self
+                .prefer_sources(prefix, partition, recorded, &mut listed.objects)
+                .await?;
+            let (objects, gaps) = serving(&listed, recorded);
             if self
                 .download(prefix, partition, &objects, at_once, &mut downloaded)
                 .await?
@@ -149,6 +156,7 @@ impl ClusterStore {
                     damage,
                 })
                 .collect(),
+            passed_over,
         })
     }
 

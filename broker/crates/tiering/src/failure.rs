@@ -79,10 +79,19 @@ pub(crate) enum Failure {
     Silent(Duration),
     /// Recorded offsets up to `end` cannot be read.
     #[error(
-        "{cause}. Put the object back, or give up the records before offset {end} with \
-         DeleteRecords"
+        "{cause}. Put an intact copy back. {}", way_past(*.end)
     )]
     Lost { cause: String, end: Offset },
+    #[error(
+        "{cause}. The objects that it was to replace are kept. \
+         Delete nothing, and find out why the store has damaged it"
+    )]
+    DamagedReplacement { cause: String, end: Offset },
+    #[error(
+        "{0}. No consumer reads this object, but it may hold records that this log lacks. Put an \
+         intact copy back, or move it out of the store and keep it"
+    )]
+    DamagedUnrecorded(String),
     #[error(
         "each download of {0} is damaged in a different way: check the network to the object \
          store"
@@ -119,6 +128,15 @@ pub(crate) enum Failure {
     /// The leadership or the log has ended, or has not begun.
     #[error("this replica does not lead the partition")]
     NotLeader,
+}
+
+/// How consumers get past unreadable offsets, which end at `end`.
+pub(crate) fn way_past(end: Offset) -> String {
+    format!(
+        "A group that cannot wait skips these offsets with `corelog group reset-offsets GROUP \
+         --topic TOPIC:PARTITION --to-offset {end} --execute`. Deleting the records before offset \
+         {end} with DeleteRecords would also remove those that are intact"
+    )
 }
 
 impl From<&Failure> for ApiError {

@@ -11,7 +11,7 @@ use corelog_runtime::{now, sleep, timeout};
 use futures_util::future::select;
 
 use crate::canary::{Canary, is_planted};
-use crate::failure::Failure;
+use crate::failure::{Failure, way_past};
 use crate::leader::Leader;
 use crate::slots::bytes_to_build;
 use crate::store::Trouble;
@@ -122,12 +122,12 @@ impl Leader {
             message += ". They were deleted by a copy of this cluster, or before its return to an older state";
         }
         if self.listing.is_uncertain.get() {
-            message +=
-                ". Objects with different records may claim them: remove those of another cluster";
+            message += ". Objects with different records may claim them: move those of another cluster out of the store, and keep them";
         }
         let prefix = self.prefix.partition(self.id.partition);
         format!(
-            "{message}. Put their objects back into {prefix}, or give up the records before offset {end} with DeleteRecords"
+            "{message}. Put their objects back into {prefix}. {}",
+            way_past(end)
         )
     }
 

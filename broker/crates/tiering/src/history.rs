@@ -48,10 +48,10 @@ impl Leader {
                 Ok(())
             }
             Ok(false) => Err(Failure::LaterHistory { epoch }),
-            Err(lost @ Failure::Lost { .. }) => {
+            Err(Failure::Lost { cause, .. }) => {
                 // The next listing shows whether the object is gone.
                 self.list.take();
-                Err(lost)
+                Err(Failure::DamagedUnrecorded(cause))
             }
             Err(failure) => Err(failure),
         }

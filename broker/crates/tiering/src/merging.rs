@@ -46,7 +46,9 @@ impl Leader {
                     }
                 }
                 Err(failure) => {
-                    if let Failure::Lost { end, .. } = failure {
+                    if let Failure::Lost { end, .. } | Failure::DamagedReplacement { end, .. } =
+                        failure
+                    {
                         damaged.insert(end);
                     }
                     self.is_swept.set(false);
@@ -160,11 +162,13 @@ impl Leader {
 
     /// Must succeed before the objects that `object` replaces are deleted.
     pub(crate) async fn verify_replacement(&self, object: &RemoteObject) -> Result<(), Failure> {
-        let verified = self.partition_store().verify(object).await;
-        if let Err(Failure::Lost { .. }) = verified {
-            self.listing.damaged.set(Some(object.name));
+        match self.partition_store().verify(object).await {
+            Err(Failure::Lost { cause, end }) => {
+                self.listing.damaged.set(Some(object.name));
+                Err(Failure::DamagedReplacement { cause, end })
+            }
+            verified => verified,
         }
-        verified
     }
 
     /// If the metadata is older than a merge, the recorded `end` may lie within an object, which the

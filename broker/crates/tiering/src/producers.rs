@@ -149,7 +149,7 @@ impl Leader {
                 return Err(cause.take().unwrap_or(Failure::Silent(PATIENCE)));
             }
             let reason = match &*cause.borrow() {
-                // DeleteRecords is no remedy, because it needs a partition that is served.
+                // Skipping is no remedy, because it needs a partition that is served.
                 Some(Failure::Lost { cause, .. }) => cause.clone(),
                 Some(failure) => failure.to_string(),
                 None if is_late => "the store is slow or away".to_owned(),

@@ -29,6 +29,16 @@ pub(super) async fn run(arguments: &RestoreArguments, global: &Global) -> anyhow
     let cluster = Running::connect(global).await?;
     let (mut catalog, mut unreadable) =
         patiently(async || source.store.catalog(&arguments.topics).await).await?;
+    for log in &mut catalog.logs {
+        let check = async || {
+            let mut checked = log.clone();
+            let passed_over = source.store.pass_over_damaged(&mut checked).await?;
+            Ok((checked, passed_over))
+        };
+        let (checked, passed_over) = patiently(check).await?;
+        *log = checked;
+        unreadable.extend(passed_over);
+    }
     let (files, unreadable_groups) = match arguments.no_groups {
         true => Default::default(),
         false => patiently(async || source.store.groups().await).await?,

@@ -20,7 +20,8 @@ use super::plan::Planned;
 use super::report::{Outcome, size_of_plan};
 use super::store::Running;
 
-pub(super) const NAME_IS_TAKEN: &str = "the cluster has another topic of that name: delete it, or restore this one with --topic and --as";
+pub(super) const NAME_IS_TAKEN: &str =
+    "the cluster has another topic of that name: restore this one beside it with --topic and --as";
 
 pub(super) struct Restore<'a> {
     pub(super) source: &'a ClusterStore,

@@ -41,6 +41,8 @@ struct Log {
     objects: usize,
     size_bytes: u64,
     problems: Vec<Problem>,
+    /// Damaged objects that no reader needs.
+    passed_over: Vec<String>,
     notice: Option<String>,
 }
 
@@ -134,6 +136,11 @@ pub(super) async fn run(
                 .into_iter()
                 .map(|it| Problem::new(it, is_live))
                 .collect(),
+            passed_over: verified
+                .passed_over
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
             notice: None,
         });
     }
@@ -150,7 +157,7 @@ pub(super) async fn run(
     }
     for (reported, log) in logs.iter_mut().zip(&catalog.logs) {
         reported.state = log.state.to_string();
-        reported.notice = notice(log, running.is_some());
+        reported.notice = notice(log, &location.url, running.is_some());
     }
     let report = Report {
         url: location.url,
@@ -218,7 +225,7 @@ async fn verify_backup(
     );
     let notice = if !verified.findings.is_empty() {
         Some(format!(
-            "delete the damaged objects from {prefix}: a running leader then copies its partition anew, within a day"
+            "move the damaged objects out of {prefix}, and keep them: a running leader then copies its partition anew, within a day"
         ))
     } else if backup.is_of_deleted_topic(catalog) {
         Some(format!(
@@ -243,6 +250,7 @@ async fn verify_backup(
             .into_iter()
             .map(|it| Problem::new(it, true))
             .collect(),
+        passed_over: Vec::new(),
         notice,
     })
 }
@@ -288,14 +296,20 @@ fn recorded_by(
     )
 }
 
-fn notice(log: &StoredLog, is_live: bool) -> Option<String> {
-    let prefix = log.prefix.as_str();
+fn notice(log: &StoredLog, url: &str, is_live: bool) -> Option<String> {
+    let (prefix, topic, id) = (log.prefix.as_str(), &log.topic, log.prefix.id());
     match log.state {
-        LogState::Copying => Some(format!(
-            "a restore has not finished this copy: run it again, or delete {prefix} from the store"
+        LogState::Copying if is_live => Some(format!(
+            "a restore has not finished this copy: run it again. If no restore runs, and its source \
+             still has the records, you can instead delete {prefix} from the store"
         )),
+        // The cluster may have made a topic of it since the snapshot.
+        LogState::Copying => Some("a restore has not finished this copy: run it again".to_owned()),
         LogState::Unknown if is_live => Some(format!(
-            "the cluster does not know this log, and never deletes it: restore it, or delete {prefix} from the store"
+            "the cluster does not know this log, and never deletes it. Save its records with \
+             `corelog remote restore {url} --topic {topic} --log-id {id} --as {topic}-saved \
+             --no-groups`. Only then, and if no copy of this cluster uses it, delete {prefix} from \
+             the store"
         )),
         LogState::Unknown => Some("the newest snapshot does not know this log".to_owned()),
         _ => None,
@@ -362,18 +376,25 @@ impl Report {
                     it.what
                 )?;
             }
-            log.notice
+            log.passed_over
                 .iter()
+                .chain(&log.notice)
                 .try_for_each(|it| writeln!(out, "  {it}"))?;
         }
         self.unreadable
             .iter()
             .try_for_each(|it| writeln!(out, "{it}"))?;
-        if self.logs.iter().any(|it| !it.problems.is_empty()) {
+        if let Some((topic, first)) =
+            (self.logs.iter()).find_map(|it| Some((&it.topic, it.problems.first()?)))
+        {
             writeln!(
                 out,
-                "Put the objects back from a copy or an earlier version. Otherwise `corelog topic \
-                 delete-records` lets readers pass them, and deletes all records before."
+                "Put the objects back from a copy or an earlier version. If the leader's disk still \
+                 has a damaged object's offsets, move it out of the store and keep it: the leader \
+                 uploads them again within a day.\nA group that has stopped at such offsets can \
+                 skip them, as with `corelog group reset-offsets GROUP --topic {topic}:{} \
+                 --to-offset {} --execute`.",
+                first.partition, first.end_offset
             )?;
         }
         if !self.has_settings {

@@ -8,11 +8,13 @@ use serde::{Deserialize, Serialize};
 use super::Millis;
 use super::source::metadata::SourceTopic;
 
-const COPY_ANEW: &str = "keep the mirror's records with `corelog mirror failover`, or delete the \
-    mirror to copy the topic anew";
+const COPY_ANEW: &str = "keep the mirror's records with `corelog mirror failover`. The \
+    mirror may be their only copy: to copy the topic anew, first save the output of `corelog consume \
+    TOPIC -e --isolation-level read_committed --format json`, and only then delete the mirror";
 
 pub const UNVERIFIED: &str = "the copier's state was deleted, so it cannot tell whether the \
-    source has lost records that were copied before; if the source may have, copy the topic anew";
+    source has lost records that were copied before; if the source may have, export the mirror's \
+    records, and only then copy the topic anew";
 
 /// Something that retries do not cure.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
