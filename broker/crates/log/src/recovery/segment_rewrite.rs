@@ -15,7 +15,7 @@ use corelog_protocol::Offset;
 use corelog_protocol::record::{BatchHeader, EndMarker};
 use corelog_runtime::{
     BLOCK, BufferPool, DirEntry, File, FileEnd, OpenMode, SmallFile, SpacePriority, Storage,
-    TrailingBytes,
+    TrailingBytes, is_full,
 };
 
 use crate::RecoveryError;
@@ -43,6 +43,12 @@ impl<'a> Disk<'a> {
             pool: BufferPool::new(4 * WRITE_BYTES),
             has_failed,
         }
+    }
+
+    /// Whether blocks are read first, and written only if they differ. A file system that copies on
+    /// write needs space for an overwrite, and most replayed blocks are in their segments already.
+    fn avoids_overwrites(&self) -> bool {
+        !self.has_failed && self.storage.disk_use().is_scarce()
     }
 }
 
@@ -174,20 +180,62 @@ pub(super) async fn write_padded(
         position.is_multiple_of(BLOCK as u64),
         "direct writes are aligned"
     );
-    let mut done = 0;
-    for step in bytes.chunks(WRITE_BYTES) {
-        let padded = step.len().next_multiple_of(BLOCK);
-        let mut buffer = disk.pool.aligned_wait(padded).await;
-        buffer[..step.len()].copy_from_slice(step);
-        buffer[step.len()..].fill(0);
-        let write = || file.write_buffer_at(&buffer, position + done);
-        let written = disk
-            .storage
-            .with_space(SpacePriority::Metadata, padded as u64, write);
+    let positions = (position..).step_by(WRITE_BYTES);
+    for (step, position) in bytes.chunks(WRITE_BYTES).zip(positions) {
+        let written = async {
+            if !disk.avoids_overwrites() {
+                match write_blocks(disk, file, step, position).await {
+                    Err(error) if is_full(&error) => {}
+                    written => return written,
+                }
+            }
+            write_differences(disk, file, step, position).await
+        };
         written.await.map_err(RecoveryError::io("write", path))?;
-        done += step.len() as u64;
     }
     Ok(())
+}
+
+/// Writes the blocks that the file lacks, with space from the reserve if necessary.
+async fn write_differences(
+    disk: &Disk<'_>,
+    file: &File,
+    bytes: &[u8],
+    position: u64,
+) -> io::Result<()> {
+    // Writing a block that cannot be read may mend it.
+    let found = file
+        .read_at(position, bytes.len().next_multiple_of(BLOCK))
+        .await;
+    let mut found = found.as_deref().unwrap_or_default().chunks(BLOCK);
+    let is_equal = |block| {
+        let padding = found.next().and_then(|it| it.strip_prefix(block));
+        padding.is_some_and(|it| it.iter().all(|byte| *byte == 0))
+    };
+    let are_equal: Vec<bool> = bytes.chunks(BLOCK).map(is_equal).collect();
+    let mut start = 0;
+    for run in are_equal.chunk_by(|a, b| a == b) {
+        let end = bytes.len().min(start + run.len() * BLOCK);
+        if !run[0] {
+            let write = || write_blocks(disk, file, &bytes[start..end], position + start as u64);
+            let needed = (end - start) as u64;
+            disk.storage
+                .with_space(SpacePriority::Metadata, needed, write)
+                .await?;
+        }
+        start = end;
+    }
+    Ok(())
+}
+
+async fn write_blocks(disk: &Disk<'_>, file: &File, bytes: &[u8], position: u64) -> io::Result<()> {
+    let mut buffer = disk
+        .pool
+        .aligned_wait(bytes.len().next_multiple_of(BLOCK))
+        .await;
+    buffer[..bytes.len()].copy_from_slice(bytes);
+    buffer[bytes.len()..].fill(0);
+    file.write_buffer_at(&buffer, position).await
 }
 
 /// Verifies a replayed segment, reading its end from memory, and calls `look` for each valid batch.
@@ -243,7 +291,7 @@ pub(super) async fn write_end(
             return Ok(()); // the first append creates the file
         }
     }
-    if rest.at == 0 && rest.bytes.len() <= SHORT_SEGMENT {
+    if rest.at == 0 && rest.bytes.len() <= SHORT_SEGMENT && !disk.avoids_overwrites() {
         unsynced.write(path, rest.bytes, trailing);
         return Ok(());
     }

@@ -16,8 +16,8 @@ use rand::{Rng, SeedableRng};
 
 use crate::testing::model::{Fault, Model};
 use crate::testing::rig::{
-    EPOCH, MEMORY, Rig, batch, keyed_batch, small_options, start, start_if_recovered, storage,
-    synced,
+    EPOCH, MEMORY, Rig, batch, keyed_batch, known, partition, small_options, start,
+    start_if_recovered, storage, synced,
 };
 use crate::testing::workload::{Stop, new_models, plan, round_of_appends, start_checked};
 use crate::{
@@ -376,4 +376,31 @@ fn a_journal_works_with_the_files_that_fit() {
             }
         });
     }
+}
+
+/// A broker is killed on a full disk that copies on write. Its segments have most of what the
+/// journal has, which is more than the reserve could hold a second time.
+#[test]
+fn a_replay_needs_no_space_for_blocks_that_the_segments_have() {
+    let mut simulator = Simulator::new(1);
+    let (sim_disk, disk) = (simulator.disk(), storage(&simulator));
+    let mut options = small_options();
+    (options.journal.file_bytes, options.journal.checkpoint_bytes) = (8 << 20, 64 << 20);
+    simulator.run(async {
+        let rig = start(disk.clone(), options, &[LogConfig::default()]).await;
+        let (log, bytes) = (&rig.logs[&0], batch(&[vec![1; 10_000]], 1));
+        for offset in 0..300 {
+            log.append(&bytes, Offset::new(offset), EPOCH, None)
+                .await
+                .unwrap();
+            synced(log).await;
+        }
+        sleep(Duration::from_secs(5)).await;
+        assert_eq!(rig.shard.stats().checkpoints, 0);
+    });
+    simulator.kill();
+    sim_disk.reflink_all();
+    sim_disk.leave_room(Some(256 << 10));
+    let recovered = simulator.run(recover(&disk, &known(1))).unwrap();
+    assert_eq!(recovered.partitions[&partition(0)].next_offset.get(), 300);
 }
