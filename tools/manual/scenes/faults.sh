@@ -15,6 +15,22 @@ lose_the_leader() {
     eventually fails_with 'without a leader' 'corelog cluster health'
 }
 
+records_of() { corelog consume "$1" -e --format json | jq -c 'del(.offset, .leader_epoch)' | sort; }
+
+# Deletes `orders` while its records are only in the journals, and leaves them in the file `before`.
+delete_a_topic() {
+    reset
+    start_cluster 3
+    corelog topic create orders --partitions 2 --config file.delete.delay.ms=1h --config min.insync.replicas=3
+    seq 100 | corelog produce orders -q --partition 0
+    seq 101 200 | corelog produce orders -q --partition 1
+    corelog topic delete-records orders --before 10
+    records_of orders > before
+    test "$(wc -l < before)" = 180
+    corelog topic delete orders
+    eventually test ! -e cluster/broker-2/data/orders-0 -a ! -e cluster/broker-2/data/orders-1
+}
+
 has_open_transaction() { corelog transaction list --state ongoing | grep billing-1; }
 
 open_transaction() {

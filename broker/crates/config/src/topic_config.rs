@@ -151,7 +151,7 @@ config_table! {
             Allowed::bytes(ByteSize::kib(4), ByteSize::bytes(i64::MAX as u64 - 1))
                 .or_unlimited(i64::MAX);
 
-        /// How long a deleted segment's files stay as `.deleted`, unless the disk is full.
+        /// How long the files of a deleted segment or topic stay, unless the disk needs the space.
         "file.delete.delay.ms" as "log.segment.delete.delay.ms" =>
             file_delete_delay_ms: Duration = Duration::from_secs(60),
             Allowed::millis(0, KAFKAS_LONGEST_MILLIS);

@@ -103,4 +103,7 @@ canaries! {
     NoCatchUpFloor,
     /// A repair takes another replica's batches without checking that they fit.
     PatchNotChecked,
+    /// An append may create a segment while its log's files are removed, and a later replica of
+    /// that name adopts the directory.
+    DeletedLogLeavesSegment,
 }

@@ -49,9 +49,7 @@ pub mod testing;
 mod tests;
 
 pub use corelog_log_core::partition::AppendReservation;
-pub use corelog_log_core::partition::directory::{
-    PARTITION_METADATA, owner_named_in, remove_deleted_topics,
-};
+pub use corelog_log_core::partition::directory::{PARTITION_METADATA, owner_named_in};
 pub use corelog_log_core::partition::{
     AppendInfo, LogExtent, PartitionLog, PartitionStart, Retained, RetentionRules,
     RevocableBatches, SegmentOverview,

@@ -241,11 +241,16 @@ impl ShardLog {
 
     async fn create_together(
         &self,
-        new: Vec<NewPartition>,
+        mut new: Vec<NewPartition>,
     ) -> Result<Vec<Rc<PartitionLog>>, LogError> {
         self.resources().check_running()?;
         let (storage, data) = (&self.resources().storage, Path::new(DATA_FOLDER));
         let path = |partition: &NewPartition| data.join(&partition.folder);
+        let mut claiming = Vec::new();
+        new.retain(|it| {
+            let lock = self.directories().try_lock(&path(it));
+            lock.map(|lock| claiming.push(lock)).is_some()
+        });
         let dirs: Vec<_> = new.iter().map(path).collect();
         let priority = dirs.iter().map(|it| space_priority_of(it)).max();
         let priority = priority.unwrap_or(SpacePriority::Records);

@@ -1,4 +1,6 @@
-//! `ShardLog`: starts and closes a shard's logs and their background tasks, and deletes partitions.
+//! `ShardLog`: starts and closes a shard's logs and their background tasks, and removes replicas.
+
+mod deletion;
 
 use std::path::{Path, PathBuf};
 use std::pin::pin;
@@ -22,13 +24,15 @@ use corelog_protocol::record::BatchView;
 use corelog_protocol::record::scan::{ScanError, ScanRules, ScannedRecord};
 use corelog_protocol::{Offset, ShardId};
 use corelog_runtime::{
-    BufferPool, Charge, DiskUse, FreeSpace, Permit, RateLimiter, Semaphore, Storage, timeout,
+    BufferPool, Charge, DiskUse, FreeSpace, Notify, Permit, RateLimiter, Semaphore, Storage,
+    timeout,
 };
 use corelog_telemetry::metrics::HistogramSnapshot;
 use corelog_types::TopicPartition;
 use futures_util::future::{LocalBoxFuture, select};
 
 use super::checkpoint::Checkpointer;
+use super::directories::Directories;
 use super::scrub::{CheckpointScrub, RepairError, pace_for, scrub_segment};
 use super::{Generation, LogError, LogFailure, LogOptions};
 
@@ -57,6 +61,8 @@ struct Parts {
     resources: Rc<Resources>,
     deletions: TaskTracker,
     directory_removals: Semaphore,
+    directories: Arc<Directories>,
+    topic_deleted: Notify,
 }
 
 impl ShardLog {
@@ -69,8 +75,26 @@ impl ShardLog {
         shard: ShardId,
         generation: Generation,
     ) -> LocalBoxFuture<'static, Result<ShardLog, LogError>> {
+        Self::start_sharing(storage, pool, options, shard, generation, Arc::default())
+    }
+
+    /// Like [`ShardLog::start`], for one of a broker's several shards.
+    #[doc(hidden)]
+    pub fn start_sharing(
+        storage: Storage,
+        pool: BufferPool,
+        options: LogOptions,
+        shard: ShardId,
+        generation: Generation,
+        directories: Arc<Directories>,
+    ) -> LocalBoxFuture<'static, Result<ShardLog, LogError>> {
         Box::pin(Self::start_unboxed(
-            storage, pool, options, shard, generation,
+            storage,
+            pool,
+            options,
+            shard,
+            generation,
+            directories,
         ))
     }
 
@@ -80,6 +104,7 @@ impl ShardLog {
         options: LogOptions,
         shard: ShardId,
         generation: Generation,
+        directories: Arc<Directories>,
     ) -> Result<ShardLog, LogError> {
         options.check()?;
         let resources = Resources::new(storage, &pool, options, shard, generation);
@@ -106,6 +131,8 @@ impl ShardLog {
             resources,
             deletions: TaskTracker::default(),
             directory_removals: Semaphore::new(MAX_DIRECTORY_REMOVALS),
+            directories,
+            topic_deleted: Notify::new(),
         });
         let shard_log = ShardLog { parts };
         shard_log.start_tasks(ring);
@@ -130,53 +157,9 @@ impl ShardLog {
         tasks.spawn_boxed(write_out_large_tails(Rc::clone(resources), Rc::clone(logs)));
         tasks.spawn(Rc::clone(checkpointer).write_when_due());
         tasks.spawn(Rc::clone(&segments.removal).run());
+        tasks.spawn(remove_deleted_topics(Rc::clone(&self.parts)));
         tasks.spawn(wake_all_at_the_end(Rc::clone(&self.parts)));
         tasks.spawn(failure_marker::leave_at_failure(Rc::clone(resources)));
-    }
-
-    /// Deletes a partition: journals the deletion, then removes its files. During shutdown this is
-    /// left to the next startup.
-    pub fn delete_partition(&self, id: TopicPartition) -> LocalBoxFuture<'_, Result<(), LogError>> {
-        Box::pin(self.delete_partition_unboxed(id))
-    }
-
-    async fn delete_partition_unboxed(&self, id: TopicPartition) -> Result<(), LogError> {
-        let resources = self.resources();
-        let Some(_under_way) = self.begin_deletion()? else {
-            return Ok(());
-        };
-        let Some(log) = self.logs().remove(id) else {
-            return Ok(());
-        };
-        log.mark_deleted();
-        let has_disk_space = || resources.disk_space.blocked_checkpoint_path().is_none();
-        resources
-            .commit_queue
-            .record_deletion(id, has_disk_space)
-            .await?;
-        // Wait before taking the checkpoint lock: the compaction may itself be waiting for a
-        // checkpoint, through memory or a truncation.
-        log.compaction.ended().await;
-        // A running checkpoint may still write to the log's files. Later ones will not.
-        drop(resources.checkpoints.lock().await);
-        directory::remove(&log).await
-    }
-
-    /// Deletes the directory of a partition that could not be opened. Its topic id is recorded as
-    /// deleted, so nothing in the journals brings it back.
-    pub fn delete_unopened<'a>(
-        &'a self,
-        id: TopicPartition,
-        dir: &'a str,
-    ) -> LocalBoxFuture<'a, Result<(), LogError>> {
-        Box::pin(async move {
-            let resources = self.resources();
-            let Some(_under_way) = self.begin_deletion()? else {
-                return Ok(());
-            };
-            let path = Path::new(DATA_FOLDER).join(dir);
-            directory::remove_unopened(&resources.storage, id, &path).await
-        })
     }
 
     /// Removes a replica, opened or not, that was reassigned away from this broker.
@@ -253,10 +236,10 @@ impl ShardLog {
     }
 
     /// Waits for something that may need a checkpoint, unless the disk is too full for one.
-    pub(super) async fn unless_disk_full(
+    pub(super) async fn unless_disk_full<E>(
         &self,
-        wait: impl Future<Output = Result<(), LogFailure>>,
-    ) -> Result<(), LogFailure> {
+        wait: impl Future<Output = Result<(), E>>,
+    ) -> Result<(), E> {
         let (disk_space, mut wait) = (&self.resources().disk_space, pin!(wait));
         loop {
             match timeout(DISK_FULL_POLL_INTERVAL, wait.as_mut()).await {
@@ -567,6 +550,10 @@ impl ShardLog {
         &self.parts.logs
     }
 
+    pub(super) fn directories(&self) -> &Directories {
+        &self.parts.directories
+    }
+
     /// Counters since startup.
     pub fn stats(&self) -> LogStats {
         let Parts {
@@ -712,4 +699,11 @@ async fn wake_all_at_the_end(parts: Rc<Parts>) {
     for log in parts.logs.all() {
         log.wake_all();
     }
+}
+
+async fn remove_deleted_topics(parts: Rc<Parts>) {
+    let (deleted, deleter) = (&parts.directories.deleted, &parts.segments.removal);
+    deleted
+        .remove_when_due(&parts.resources, deleter, &parts.topic_deleted)
+        .await;
 }

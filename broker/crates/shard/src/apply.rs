@@ -56,7 +56,7 @@ impl ShardState {
     }
 
     /// A client that has deleted a topic may at once create another of its name, on other shards.
-    /// So the acknowledgement waits until the files are gone, while later images are applied.
+    /// So the acknowledgement waits until its directories are free, while later images are applied.
     async fn acknowledge_images(&self, has_applied: &Event) {
         loop {
             has_applied.wait().await;
@@ -244,13 +244,14 @@ impl ShardState {
             .for_each_concurrent(
                 MAX_CONCURRENT_CHANGES,
                 |((found, owned), view)| async move {
+                    let may_import = self.may_import(image, &owned);
                     let config = LogConfig::from(&*owned.topic.config);
                     let directory = owned.directory();
                     let start = found.clone();
                     let opened = self
                         .storage
                         .log()
-                        .open_viewed(owned.id, &directory, config, start, view);
+                        .open_replica(owned.id, &directory, config, start, view, may_import);
                     let slot = match opened.await {
                         Ok(log) => self.open_partition(image, &owned, log),
                         Err(error)
@@ -268,6 +269,20 @@ impl ShardState {
             )
             .await;
         unreadable.take()
+    }
+
+    /// Whether this replica is the only source of the partition's records, so that imported files
+    /// can contradict no other replica, mirrored cluster or object store.
+    fn may_import(&self, image: &MetadataImage, owned: &OwnedPartition) -> bool {
+        let (state, id) = (owned.state(), owned.id);
+        let established = state
+            .replicas
+            .iter()
+            .filter(|it| !state.adding.contains(it));
+        let remote = image.remote.range(id.topic_id, id.partition);
+        established.eq([&self.broker_id()])
+            && owned.topic.mirror.is_none()
+            && remote.is_none_or(|it| it.end.get() == 0)
     }
 
     /// Handles a failure to open a log, scheduling a retry or a repair where possible.

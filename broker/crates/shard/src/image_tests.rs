@@ -10,9 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_config::BrokerConfig;
-use corelog_log::{
-    JournalOptions, KnownTopics, LogOptions, ShardLog, recover, remove_deleted_topics,
-};
+use corelog_log::directories::DeletedTopics;
+use corelog_log::{JournalOptions, KnownTopics, LogOptions, ShardLog, recover};
 use corelog_metadata::{
     BrokerDefaults, BrokerRegistration, Incarnation, MetadataImage, MetadataRecord, PartitionImage,
 };
@@ -150,6 +149,43 @@ fn a_partition_that_was_on_another_broker_meanwhile_has_only_its_new_records() {
     });
 }
 
+#[test]
+fn only_a_sole_replica_imports_a_directory_without_a_topic_id() {
+    for (replicas, end) in [(&[BROKER][..], 1), (&[BrokerId::new(2), BROKER], 0)] {
+        let mut simulator = Simulator::new(1);
+        let disk = simulator.disk();
+        simulator.run(async {
+            let shard = start(&disk, &KnownTopics::default(), empty()).await;
+            let batch = corelog_log::testing::rig::batch(&[vec![1]], unix_millis());
+            let segment = Path::new(DIRECTORY).join("00000000000000000000.log");
+            disk.put(&segment, &batch).unwrap();
+            let mut topic = created(ORDERS.id, BROKER);
+            if let MetadataRecord::TopicCreated { partitions, .. } = &mut topic {
+                partitions[0] = PartitionImage::with_replicas(replicas);
+            }
+            apply(&shard, empty().apply(&[topic]).unwrap()).await;
+            assert_eq!(shard.0.replicas.open()[0].log_end_offset().get(), end);
+            let quarantined = shard.0.storage.log().quarantined().await.unwrap();
+            assert_eq!(quarantined.len(), usize::from(end == 0));
+        });
+    }
+}
+
+#[test]
+fn the_balancer_counts_the_files_of_a_deleted_topic_as_free_space() {
+    let mut simulator = Simulator::new(1);
+    let disk = simulator.disk();
+    disk.set_capacity(Some(200 << 20));
+    simulator.run(async {
+        let shard = start(&disk, &ORDERS.known(), ORDERS.image()).await;
+        produce(&shard, 600_000).await;
+        apply(&shard, empty()).await;
+        let reported = shard.0.load_report().await.disk.unwrap();
+        let free = shard.0.storage.log().free_space().unwrap();
+        assert!(reported.free_bytes >= free.bytes + 600_000);
+    });
+}
+
 fn moved_away() -> MetadataImage {
     let moved = empty().apply(&[created(ORDERS.id, BrokerId::new(2))]);
     moved.unwrap()
@@ -275,9 +311,14 @@ fn open_while_folder_goes(seed: u64, is_claimed: bool, head_start: u32) -> Optio
             while begun.get() < head_start {
                 sleep(Duration::from_micros(20)).await;
             }
+            let (deleted, ids) = (DeletedTopics::default(), BTreeSet::from([PREDECESSOR]));
             // Either call fails if the new topic has claimed the directory first.
             match is_claimed {
-                true => drop(remove_deleted_topics(&storage, &BTreeSet::from([PREDECESSOR])).await),
+                true => drop(
+                    deleted
+                        .finish_deletions(&storage, &ids, Duration::ZERO)
+                        .await,
+                ),
                 false => drop(storage.remove_dir(directory).await),
             }
         };

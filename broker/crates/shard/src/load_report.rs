@@ -49,9 +49,12 @@ impl ShardState {
         let log = self.storage.log();
         let free = log.free_space().filter(|it| it.total_bytes != u64::MAX)?;
         let used = log.disk_used_bytes();
+        let used = used.or(free.total_bytes.checked_sub(free.bytes))?;
+        // Deleted topics give way to any other use, so they must not cause or prevent a move.
+        let deleted = log.deleted_topics_bytes().min(used);
         Some(DiskSpace {
-            used_bytes: used.or(free.total_bytes.checked_sub(free.bytes))?,
-            free_bytes: free.bytes,
+            used_bytes: used - deleted,
+            free_bytes: free.bytes + deleted,
         })
     }
 }

@@ -8,6 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use corelog_log::LogError;
 use corelog_metadata::MetadataImage;
@@ -55,7 +56,7 @@ struct Removal {
 
 #[derive(Clone, Copy)]
 enum RemovalCause {
-    TopicDeleted,
+    TopicDeleted { delay: Duration },
     Moved { may_be_last_copy: bool },
 }
 
@@ -175,7 +176,9 @@ impl ShardState {
                 Some(_) => RemovalCause::Moved {
                     may_be_last_copy: !is_empty && self.may_hold_last_copy(new, id),
                 },
-                None => RemovalCause::TopicDeleted,
+                None => RemovalCause::TopicDeleted {
+                    delay: topic.config.file_delete_delay_ms,
+                },
             },
         };
         self.replicas.removals().begin(&removal);
@@ -211,12 +214,9 @@ impl ShardState {
         let has_failed_quarantine =
             matches!(removal.slot, PartitionSlot::Offline(_)) && log.is_open(id);
         match removal.cause {
-            RemovalCause::TopicDeleted => {
+            RemovalCause::TopicDeleted { delay } => {
                 let _permit = removals.deletions.acquire(1).await;
-                match log.is_open(id) {
-                    true => log.delete_partition(id).await,
-                    false => log.delete_unopened(id, directory).await,
-                }
+                log.delete_with_delay(id, directory, delay).await
             }
             RemovalCause::Moved { may_be_last_copy }
                 if may_be_last_copy || has_failed_quarantine =>

@@ -226,6 +226,7 @@ fn belongs_in_data_directory(path: &Path) -> bool {
         "imported_security",
         "metadata",
         "quarantine",
+        "deleted",
         "import",
         "remote",
         "lost+found",

@@ -10,6 +10,7 @@ use corelog_runtime::{BLOCK, MIN_RESERVE_BYTES, SpacePriority};
 use futures_util::future::LocalBoxFuture;
 
 use super::PartitionLog;
+use crate::canary::{Canary, is_planted};
 use crate::segments::Segment;
 use crate::{AppendError, LogFailure};
 
@@ -115,6 +116,10 @@ impl PartitionLog {
     ) -> LocalBoxFuture<'a, Result<(), AppendError>> {
         Box::pin(async move {
             let (storage, disk_space) = (&self.resources.storage, &self.resources.disk_space);
+            let _in_use = match is_planted(Canary::DeletedLogLeavesSegment) {
+                true => None,
+                false => Some(self.use_directory().ok_or(AppendError::Deleted)?),
+            };
             let end = segment.size() + bytes as u64;
             // A new segment will probably grow as its predecessor did.
             let expected = self.active_segment().size() / FIRST_STEP_DIVISOR;
@@ -131,7 +136,6 @@ impl PartitionLog {
             if error.kind() == io::ErrorKind::StorageFull {
                 return Err(self.reject_for_space(segment.path(), bytes, priority));
             }
-            // A concurrent deletion may have removed the directory.
             if self.state().is_deleted() {
                 return Err(AppendError::Deleted);
             }

@@ -319,6 +319,9 @@ impl PartitionLog {
     ) -> LocalBoxFuture<'a, Result<(), LogFailure>> {
         Box::pin(async move {
             unused_segment.forbid_reopening();
+            let Some(_in_use) = self.use_directory() else {
+                return Ok(());
+            };
             let storage = &self.resources.storage;
             let removed = async {
                 unused_segment.close().await?;

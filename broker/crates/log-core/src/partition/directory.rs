@@ -4,11 +4,9 @@
 //! topic. `leader-epoch-checkpoint` and the indexes use Kafka's formats but are only caches; the
 //! shard's checkpoint is authoritative.
 
-use std::collections::BTreeSet;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use corelog_collections::InsertAll;
 use corelog_protocol::{LeaderEpoch, Offset, TopicId};
 use corelog_runtime::{PartRead, Storage};
 use corelog_types::TopicPartition;
@@ -110,37 +108,14 @@ pub async fn claim(storage: &Storage, id: TopicPartition, dir: &Path) -> Result<
     written.map_err(LogError::io("write", &path))
 }
 
-/// Removes directories of deleted topics that a crash or an error left behind. Must run before
-/// those topic ids are dropped: a directory with an unknown id is never removed, and blocks its
-/// name for later topics.
-pub fn remove_deleted_topics<'a>(
-    storage: &'a Storage,
-    deleted: &'a BTreeSet<TopicId>,
-) -> LocalBoxFuture<'a, Result<(), LogError>> {
-    Box::pin(async move {
-        if deleted.is_empty() {
-            return Ok(());
-        }
-        let deleted: BTreeSet<String> = deleted.iter().map(TopicId::to_string).insert_all();
-        let data = Path::new(DATA_FOLDER);
-        let entries = storage
-            .list(data)
-            .await
-            .map_err(LogError::io("list", data))?;
-        let dirs = entries.into_iter().filter(|entry| entry.is_dir);
-        let dirs: Vec<PathBuf> = dirs.map(|entry| data.join(entry.name)).collect();
-        let metadata = dirs.iter();
-        let metadata = metadata.map(|it| (it.join(PARTITION_METADATA), 0, MAX_SMALL_FILE_BYTES));
-        let read = storage.read_parts(metadata.collect()).await;
-        for (dir, read) in dirs.into_iter().zip(read) {
-            let owner = owner_in(&dir, read)?;
-            if owner.is_some_and(|id| deleted.contains(&id)) {
-                tracing::info!(path = %dir.display(), "removing what is left of a deleted topic");
-                remove_partition_dir(storage, &dir, None).await?;
-            }
-        }
-        Ok(())
-    })
+impl PartitionLog {
+    /// Delays the removal of the directory while the caller creates, renames or removes files in it.
+    /// Returns `None` for a deleted log, whose directory may already be another log's. The holder
+    /// must not wait for a checkpoint, which on a full disk may wait for the removal.
+    pub(crate) fn use_directory(&self) -> Option<impl Sized + use<>> {
+        let state = self.state();
+        (!state.is_deleted()).then(|| state.directory_users.begin())
+    }
 }
 
 /// Removes a deleted partition's directory. The deletion was recorded before.
@@ -157,8 +132,14 @@ pub async fn release(log: &PartitionLog) -> impl Sized {
     log.compaction.ended().await;
     // Later holders of this lock see the deletion and write no transaction index.
     drop(log.lock_txn_indexes().await);
-    let nothing_else = log.shard_segments.removal.leave(log.dir()).await;
+    let users = log.state().directory_users.clone();
+    users.ended().await;
     log.forbid_reopening();
+    let segments: Vec<_> = log.state().segments().values().cloned().collect();
+    for segment in segments {
+        segment.wait_for_opening().await;
+    }
+    let nothing_else = log.shard_segments.removal.leave(log.dir()).await;
     log.close_files().await;
     (nothing_else, permit)
 }

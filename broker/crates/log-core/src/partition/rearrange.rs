@@ -163,6 +163,9 @@ impl PartitionLog {
     /// for recovery.
     #[doc(hidden)]
     pub fn retire_below_log_start(&self) {
+        if self.state().is_deleted() {
+            return;
+        }
         if self.compaction.swapping.get() {
             return; // the next checkpoint does it
         }

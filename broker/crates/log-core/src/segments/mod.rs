@@ -25,8 +25,7 @@ pub use index::{OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES};
 pub use loaded_indexes::IndexCache;
 pub use open_files::{FileGuard, OpenFiles};
 pub use ranges::{RangeClaim, RangeRead, SegmentRange, SegmentRanges};
-pub use removal::DELETED_SUFFIX;
-pub(crate) use removal::SegmentDeleter;
+pub use removal::{DELETED_SUFFIX, SegmentDeleter};
 pub use segment::{
     MAX_SEGMENT_BYTES, SIDECAR_EXTENSIONS, Segment, base_offset_of, log_file_name, was_never_used,
 };

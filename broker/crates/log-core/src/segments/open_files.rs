@@ -156,7 +156,7 @@ impl OpenFiles {
 pub(crate) struct SegmentFile {
     open_files: Rc<OpenFiles>,
     slot: Rc<FileSlot>,
-    opening: Semaphore,
+    pub(super) opening: Semaphore,
 }
 
 /// A segment's file that stays open for as long as this is held.

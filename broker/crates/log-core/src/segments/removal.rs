@@ -482,7 +482,7 @@ impl SegmentDeleter {
 
     /// Unlinks an unused file of a directory that is being removed, and queues it for gradual
     /// truncation.
-    pub(crate) async fn remove_and_empty(&self, path: &Path) -> io::Result<()> {
+    pub async fn remove_and_empty(&self, path: &Path) -> io::Result<()> {
         let storage = &self.resources.storage;
         let opened = storage.open(path, OpenMode::ReadWrite).await;
         storage.remove_file(path).await?;

@@ -317,6 +317,11 @@ impl Segment {
         self.forget_ranges();
     }
 
+    /// Waits for those who have begun to open the file, which may create it.
+    pub(crate) async fn wait_for_opening(&self) {
+        drop(self.file.opening.acquire(1).await);
+    }
+
     /// The cached ranges of the file as it is now.
     pub fn ranges(&self) -> Rc<SegmentRanges> {
         match self.is_retired() {

@@ -85,13 +85,11 @@ impl PartitionLog {
         resources.checkpoints.force().await?;
         let removal = &self.shard_segments.removal;
         let _lists = self.lock_txn_indexes().await;
+        let _in_use = self.use_directory().ok_or(RearrangeError::Deleted)?;
         while let Some(segment) = self.state_mut().take_segment_below_start() {
             removal.schedule_deletion(segment, Duration::ZERO);
         }
         let _paused = removal.pause_deletions().await;
-        if self.state().is_deleted() {
-            return Err(RearrangeError::Deleted);
-        }
         let removed = async {
             removal.rename_retired_in(dir).await?;
             resources.storage.sync_dir(dir).await

@@ -52,6 +52,9 @@ impl PartitionLog {
     /// Rewrites `leader-epoch-checkpoint`. Best effort, since the file is only a cache.
     #[doc(hidden)]
     pub async fn rewrite_epochs_file(&self) {
+        let Some(_in_use) = self.use_directory() else {
+            return;
+        };
         let file = vec![self.epochs_file()];
         if let Err(error) = self.resources.storage.write_caches(file).await {
             tracing::warn!(partition = %self.id(), "cannot write the leader epochs: {error}");
@@ -173,6 +176,9 @@ impl PartitionLog {
             if base >= previous {
                 return Ok(());
             }
+            let Some(_in_use) = self.use_directory() else {
+                return Ok(());
+            };
             self.compaction.set_first_dirty(base);
             let (storage, dir) = (&self.resources.storage, self.dir());
             let written = match first_dirty::write(storage, dir, base, false).await {
@@ -192,6 +198,9 @@ impl PartitionLog {
     /// Durably removes a segment's sidecar files before it is truncated, since they would not match
     /// the data appended afterwards.
     async fn remove_sidecars(&self, segment: &Segment) -> Result<(), LogFailure> {
+        let Some(_in_use) = self.use_directory() else {
+            return Ok(());
+        };
         let storage = &self.resources.storage;
         for extension in SIDECAR_EXTENSIONS {
             let path = segment.path().with_extension(extension);
@@ -239,6 +248,9 @@ impl PartitionLog {
         let (storage, dir) = (&self.resources.storage, self.dir());
         let failed = |error| LogFailure::new("truncation", dir, &error);
         let removal = &self.shard_segments.removal;
+        let Some(_in_use) = self.use_directory() else {
+            return Ok(());
+        };
         let _paused = removal.pause_deletions().await;
         for segment in truncated_segments {
             let renamed = removal.rename(&segment, now()).await;

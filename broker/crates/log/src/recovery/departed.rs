@@ -22,6 +22,8 @@ use futures_util::future::LocalBoxFuture;
 use super::{KnownTopics, Recovered};
 use crate::{LogError, RecoveryError};
 
+const NOT_PLACED: &str = "the metadata does not place the partition on this broker";
+
 /// Why the metadata does not assign a partition to this broker.
 #[derive(Debug)]
 pub enum AbsenceReason {
@@ -131,7 +133,7 @@ impl Recovered {
             };
             match files.iter().all(is_empty) {
                 true => directory::remove_partition_dir(storage, &path, None).await?,
-                false => quarantine(storage, &entry.name).await?,
+                false => quarantine(storage, &entry.name, NOT_PLACED).await?,
             }
             let synced = storage.sync_dir(data).await;
             synced.map_err(LogError::io("sync", data))?;
@@ -150,10 +152,15 @@ async fn quarantine_partition(
     if directory::owner_of(storage, &from).await? != Some(id.topic_id.to_string()) {
         return directory::remove_unopened(storage, id, &from).await;
     }
-    quarantine(storage, name).await
+    quarantine(storage, name, NOT_PLACED).await
 }
 
-async fn quarantine(storage: &Storage, name: &str) -> Result<(), LogError> {
+/// Moves a directory of `data` to `quarantine`. The caller fsyncs `data`.
+pub(crate) async fn quarantine(
+    storage: &Storage,
+    name: &str,
+    reason: &str,
+) -> Result<(), LogError> {
     let (from, quarantine_dir) = (Path::new(DATA_FOLDER).join(name), Path::new(QUARANTINE_DIR));
     let to = quarantine_dir.join(format!(
         "{}.{}.elsewhere",
@@ -172,9 +179,8 @@ async fn quarantine(storage: &Storage, name: &str) -> Result<(), LogError> {
     tracing::error!(
         partition = name,
         path = %to.display(),
-        "the metadata does not place the partition on this broker, so its files are in \
-         quarantine: delete them, unless its topic or some of its records are missing from the \
-         cluster"
+        "{reason}, so its files are in quarantine: delete them, unless its topic or some of its \
+         records are missing from the cluster"
     );
     Ok(())
 }

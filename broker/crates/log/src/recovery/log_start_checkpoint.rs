@@ -35,6 +35,23 @@ pub fn encode_log_start(dir: &str, log_start: Offset) -> String {
     format!("0\n1\n{topic} {partition} {log_start}\n")
 }
 
+/// Writes the file into a partition's directory, so that an import revives no deleted records.
+pub(crate) async fn write_log_start(
+    storage: &Storage,
+    dir: &Path,
+    log_start: Offset,
+) -> io::Result<()> {
+    if log_start == Offset::ZERO {
+        return Ok(());
+    }
+    let name = dir.file_name().unwrap_or_default().to_string_lossy();
+    let (path, text) = (
+        dir.join(LOG_START_CHECKPOINT),
+        encode_log_start(&name, log_start),
+    );
+    storage.replace_if_room(&path, text.as_bytes()).await
+}
+
 fn decode(text: &str) -> Option<LogStarts> {
     // Kafka makes the file before it has anything to write.
     if text.is_empty() {

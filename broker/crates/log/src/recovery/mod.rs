@@ -11,6 +11,7 @@
 pub(crate) mod adoption;
 mod checkpoint_digest;
 mod copied_directory;
+mod deleted;
 mod departed;
 mod journal_holes;
 mod last_run;
@@ -45,10 +46,13 @@ use super::{Generation, PartitionStart, RecoveryError};
 pub use checkpoint_digest::CheckpointDigest;
 use copied_directory::{has_restored_extents, record_copy, record_identity};
 pub use copied_directory::{is_journal_copied, sync_data_directory, sync_data_directory_blocking};
+use deleted::complete_deleted;
 pub use departed::AbsenceReason;
 use departed::finish_departures;
+pub(crate) use departed::quarantine;
 use journal_holes::possible_partitions;
 use last_run::{LastRun, LastShard, discard_journals, journal_quarantine_dir};
+pub(crate) use log_start_checkpoint::write_log_start;
 pub use log_start_checkpoint::{
     LOG_START_CHECKPOINT, LogStarts, encode_log_start, read_log_starts,
 };
@@ -68,7 +72,7 @@ const SCANNED_AT_ONCE: usize = 4;
 pub struct KnownTopics {
     /// Every partition this broker holds, with the name of its directory (`<topic>-<n>`).
     pub partitions: BTreeMap<TopicPartition, String>,
-    /// Ids of topics known to be deleted: their entries are skipped.
+    /// Ids of topics known to be deleted: their partitions are not recovered.
     pub deleted: BTreeSet<TopicId>,
 }
 
@@ -164,13 +168,14 @@ async fn replay_journals(
     let synced = storage.sync_dir(root).await;
     synced.map_err(RecoveryError::io("sync", Path::new(".")))?;
     let mut last_run = LastRun::load(storage, rules).await?;
-    last_run
-        .suspects
-        .retain(|id, _| !topics.deleted.contains(&id.topic_id));
     let mark = Path::new(JOURNAL_FOLDER);
     let disk_failed = failure_marker::exists(storage).await;
     let disk_failed = disk_failed.map_err(RecoveryError::io("stat", mark))?;
     let journals = scan(storage, topics, &last_run, disk_failed).await?;
+    complete_deleted(storage, &topics.deleted, &last_run, &journals, disk_failed).await?;
+    last_run
+        .suspects
+        .retain(|id, _| !topics.deleted.contains(&id.topic_id));
     let mut omitted = find_omitted(storage, topics, &last_run, &journals).await?;
     omitted.extend(without_checkpoint(topics, &last_run, &journals));
     let mut unknown = unknown_partitions(topics, &last_run, &journals);

@@ -104,7 +104,7 @@ pub(super) async fn retry_unreadable(
 }
 
 /// Whether a write found the disk full. A failed fsync is final, whatever its cause.
-fn lacks_space(error: &RecoveryError) -> bool {
+pub(super) fn lacks_space(error: &RecoveryError) -> bool {
     matches!(error, RecoveryError::Io { operation, source, .. } if *operation != "sync" && is_full(source))
 }
 

@@ -15,9 +15,10 @@ use corelog_types::TopicPartition;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use crate::directories::DeletedTopics;
 use crate::testing::model::{Fault, Model};
 use crate::testing::rig::{EPOCH, batch, partition, small_options, storage, synced};
-use crate::{KnownTopics, LogConfig, PartitionLog, ShardLog, recover, remove_deleted_topics};
+use crate::{KnownTopics, LogConfig, PartitionLog, ShardLog, recover};
 
 const SEEDS: u64 = 100;
 const DIR: &str = "topic-0";
@@ -108,7 +109,10 @@ async fn start(disk: &Storage, world: &RefCell<World>, context: &str) -> Result<
     let topics = world.borrow().metadata.known();
     let recovered = recover(disk, &topics).await.unwrap();
     assert_eq!(recovered.suspects, [], "{context}");
-    remove_deleted_topics(disk, &topics.deleted).await.unwrap();
+    DeletedTopics::default()
+        .finish_deletions(disk, &topics.deleted, Duration::ZERO)
+        .await
+        .unwrap();
     let pool = BufferPool::new(32 << 20);
     let shard = ShardLog::start(
         disk.clone(),
@@ -176,7 +180,8 @@ async fn lives(
             continue;
         }
         world.borrow_mut().metadata.delete();
-        shard.delete_partition(log.id()).await.unwrap();
+        let delay = Duration::from_secs(random.random_range(0..2));
+        shard.delete_with_delay(log.id(), DIR, delay).await.unwrap();
     }
 }
 

@@ -16,9 +16,10 @@ use corelog_listener::native::NativeListener;
 use corelog_listener::{
     Acceptor, AuditFile, ListenerNames, ListenerOptions, QuotaBuckets, ReceiveBudget,
 };
+use corelog_log::directories::Directories;
 use corelog_log::{
     CompactionOptions, DiskOptions, DiskScheduler, JournalOptions, LogError, LogOptions, Recovered,
-    RecoveryError, ShardLog, remove_deleted_topics,
+    RecoveryError, ShardLog,
 };
 use corelog_metadata::{BrokerDefaults, Incarnation, MetadataImage};
 use corelog_node::{StartupMetadata, known_topics};
@@ -110,6 +111,7 @@ pub(super) struct RecoveryOutput {
     image: Arc<MetadataImage>,
     recovered: Recovered,
     disk_scheduler: Arc<DiskScheduler>,
+    directories: Arc<Directories>,
     compaction_limiter: Arc<RateLimiter>,
     throttles: Arc<Throttles>,
     share_counts: Arc<ShareSessionCounts>,
@@ -223,12 +225,13 @@ async fn run_unboxed(
         if let Some(hooks) = &hooks {
             hooks.before_log(&found.recovered, &mut limits, &mut pool);
         }
-        let log = ShardLog::start(
+        let log = ShardLog::start_sharing(
             storage,
             pool.clone(),
             limits,
             id,
             found.recovered.generation,
+            Arc::clone(&found.directories),
         )
         .await?;
         if let Some(rate) = config.log_cleaner_io_max_bytes_per_second {
@@ -400,6 +403,8 @@ async fn start_first_shard(
     let image = Arc::clone(&known.image);
     progress.begin("reading the journals", 0);
     let topics = known_topics(&image, config.broker_id);
+    let directories = Arc::<Directories>::default();
+    directories.deleted.load(storage).await;
     let began = now();
     let recovered = known
         .replay_journals(storage, &topics, config, progress)
@@ -415,7 +420,12 @@ async fn start_first_shard(
             config.journal_checkpoint_bytes
         );
     }
-    let deletions_finished = match remove_deleted_topics(storage, &topics.deleted).await {
+    // A deleted topic's own settings are no longer known.
+    let delay = image.topic_defaults().file_delete_delay_ms;
+    let finished = directories
+        .deleted
+        .finish_deletions(storage, &topics.deleted, delay);
+    let deletions_finished = match finished.await {
         Ok(()) => Some(image.offset),
         Err(error) => {
             tracing::error!(
@@ -447,6 +457,7 @@ async fn start_first_shard(
             max_unsynced_bytes: max_unsynced_bytes(storage, config, shards).await,
             earlier_limits: disk_limits::load(storage).await,
         })),
+        directories,
         compaction_limiter: Arc::default(),
         throttles: Arc::default(),
         share_counts: Arc::default(),

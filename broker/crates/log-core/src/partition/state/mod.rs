@@ -109,6 +109,8 @@ pub struct LogState {
     appending: bool,
     /// The running append holds no memory yet, so this tail may be shrunk to free some.
     waits_for_memory: bool,
+    /// Those who change the files of the directory, for whom its removal waits.
+    pub(super) directory_users: crate::resources::TaskTracker,
 }
 
 /// The state loaded from a partition's directory.
@@ -180,6 +182,7 @@ impl LogState {
             appending: false,
             waits_for_memory: false,
             deleted: false,
+            directory_users: Default::default(),
         }
     }
 
