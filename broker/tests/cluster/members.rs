@@ -146,8 +146,7 @@ async fn a_removed_broker_joins_again_on_its_directory_only_if_it_was_drained_of
     cluster.stop(2);
     let abandon = async || admin.abandon_broker(second).await.is_ok();
     eventually("it is removed with its replica", abandon).await;
-    // Abandoning takes a node that has rejoined for a replacement disk, and leaves it in the quorum.
-    admin.remove_broker(second).await.unwrap();
+    assert_eq!(operator.status().await.members.len(), 1);
     assert_is_no_member(&mut cluster, 2);
 
     // The emptied directory must not displace another one that has taken its id.

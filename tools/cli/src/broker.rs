@@ -93,6 +93,12 @@ async fn remove(
                 out,
                 "`corelog cluster voters remove {id}`, and then `corelog broker remove {id}` once more."
             )?;
+        } else if members.iter().any(|it| it.id == broker) {
+            writeln!(
+                out,
+                "A node {id} is still a member of the quorum. Unless it is the broker's replacement, run\n\
+                 `corelog broker remove {id}` once more."
+            )?;
         }
         Ok(())
     })?;

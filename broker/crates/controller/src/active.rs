@@ -130,7 +130,7 @@ impl Controller {
         }
         // A replacement disk that has joined under this id stays in the quorum: its registration is
         // rejected until the old disk is abandoned.
-        let is_new_disk = |it: &Member| abandons && self.registered_directory(*it) != it.directory;
+        let is_new_disk = |it: &Member| abandons && !it.is_in(self.registered_directory(*it));
         let removed = removed.filter(|member| !is_new_disk(member));
         let before = matches!(command, Command::AlterSettings { .. }).then(|| self.image());
         let done = self.submit(self.event_for(command).await).await?;
@@ -198,11 +198,7 @@ impl Controller {
         let broker = member.broker;
         match &outcome {
             // A new disk runs under the id, or the broker has started meanwhile.
-            Outcome::UnregisterBroker(Ok(_))
-                if self.is_reachable(broker, member.directory).await =>
-            {
-                Ok(outcome)
-            }
+            Outcome::UnregisterBroker(Ok(_)) if self.is_reachable(member).await => Ok(outcome),
             Outcome::UnregisterBroker(Ok(_)) => {
                 if let Err(error) = self.quorum.remove_member(member).await {
                     tracing::warn!(
@@ -230,8 +226,12 @@ impl Controller {
         {
             return true;
         }
-        self.is_reachable(broker, self.registered_directory(member))
-            .await
+        let directory = self.registered_directory(member);
+        self.is_reachable(Member {
+            directory,
+            ..member
+        })
+        .await
     }
 
     /// The directory id registered under the member's broker id, or else the member's own.
@@ -241,12 +241,12 @@ impl Controller {
         (registered.filter(|it| *it != DirectoryId::UNKNOWN)).unwrap_or(member.directory)
     }
 
-    async fn is_reachable(&self, broker: BrokerId, folder: DirectoryId) -> bool {
-        let Some(address) = self.address_of(broker) else {
+    async fn is_reachable(&self, member: Member) -> bool {
+        let Some(address) = self.address_of(member.broker) else {
             return false;
         };
         let there = identify(&self.peers, &address).await;
-        there.is_ok_and(|it| (it.broker, it.directory) == (broker, folder))
+        there.is_ok_and(|it| it.broker == member.broker && member.is_in(it.directory))
     }
 
     /// Handles `Join`. Rejects a node that could not register, since it would displace the data

@@ -66,7 +66,7 @@ impl EmptyStore {
         snapshot_interval: ByteSize,
     ) -> Self {
         Self {
-            copy: DirectoryId::draw(),
+            copy: this.draw_id_to_rejoin(),
             is_replacement: true,
             ..Self::new(storage, this, defaults, snapshot_interval)
         }
@@ -97,7 +97,7 @@ impl EmptyStore {
     /// Generates a new [id](Self::directory), because the cluster already has a member with the
     /// current one.
     pub(crate) fn regenerate_directory_id(&mut self) {
-        self.copy = DirectoryId::draw();
+        self.copy = self.this.draw_id_to_rejoin();
     }
 
     /// Bootstraps a cluster with this node as sole voter. All listed nodes must support feature

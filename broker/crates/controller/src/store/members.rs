@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::RangeFrom;
 
 use corelog_collections::InsertAll;
 use corelog_metadata::DirectoryId;
@@ -46,6 +47,24 @@ pub struct Member {
 }
 
 impl_field!(Member: broker, directory, wants_vote);
+
+/// The bytes that a member's id has in common with the id of its data directory.
+const SHARED_BYTES: RangeFrom<usize> = 8..;
+
+impl Member {
+    /// A new id under which the same data directory joins again. It keeps half of the directory's
+    /// id, by which the controller tells this node from a replacement disk.
+    pub(crate) fn draw_id_to_rejoin(self) -> DirectoryId {
+        let mut id = *DirectoryId::draw().as_bytes();
+        id[SHARED_BYTES].copy_from_slice(&self.directory.as_bytes()[SHARED_BYTES]);
+        DirectoryId::from_bytes(id)
+    }
+
+    /// Whether this member has joined, or joined again, from the data directory `folder`.
+    pub(crate) fn is_in(self, folder: DirectoryId) -> bool {
+        self.directory.as_bytes()[SHARED_BYTES] == folder.as_bytes()[SHARED_BYTES]
+    }
+}
 
 /// The membership at one log index.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]

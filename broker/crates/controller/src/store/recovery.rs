@@ -5,9 +5,7 @@
 //! may have acted on them. So every counter skips ahead, past any value that those entries can have
 //! used.
 
-use corelog_metadata::{
-    BrokerDefaults, DirectoryId, MetadataImage, MetadataRecord, RECOVERY_EPOCH_GAP,
-};
+use corelog_metadata::{BrokerDefaults, MetadataImage, MetadataRecord, RECOVERY_EPOCH_GAP};
 use corelog_protocol::{BrokerId, LeaderEpoch, ProducerId};
 use corelog_runtime::{OpenMode, Storage};
 use futures_util::future::LocalBoxFuture;
@@ -136,7 +134,7 @@ impl OfflineStore {
     async fn leave_unboxed(self, storage: &Storage) -> Result<(), MetadataError> {
         let snapshot = Snapshot {
             identity: StoreIdentity {
-                copy: DirectoryId::draw(),
+                copy: self.this.draw_id_to_rejoin(),
                 ..StoreIdentity::of(self.this, self.cluster_id())
             },
             log_state: RaftLogState::new(RaftNodeId::NONE, &self.committed),
