@@ -36,8 +36,12 @@ impl Authority {
 
     /// A key and its certificate, as PEM.
     fn issue(&self, last_year: i32) -> String {
+        self.issue_for("127.0.0.1", last_year)
+    }
+
+    fn issue_for(&self, host: &str, last_year: i32) -> String {
         let key = KeyPair::generate().unwrap();
-        let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+        let mut params = CertificateParams::new([host.to_owned()]).unwrap();
         params.not_after = date_time_ymd(last_year, 1, 1);
         key.serialize_pem() + &params.signed_by(&key, &self.0).unwrap().pem()
     }
@@ -223,6 +227,23 @@ fn the_authority_changes_without_a_restart_and_only_its_clients_are_closed() {
     write("ca.pem", new.0.pem());
     until(|| ask_versions(&mut of_old).is_err());
     ask_versions(&mut of_new).unwrap();
+}
+
+#[test]
+fn a_renewal_without_the_brokers_host_is_reported_and_locks_no_client_out() {
+    let authority = Authority::new("ca");
+    let (dir, broker) = authority.start_broker(1, "security.protocols = 'SSL'");
+    fs::write(
+        dir.path().join("own.pem"),
+        authority.issue_for("d.example", 3000),
+    )
+    .unwrap();
+    until(|| {
+        let is_reported = broker.health().body.contains("no longer names 127.0.0.1");
+        ask_versions(&mut kafka(&broker, authority.client(&TLS13, None))).unwrap();
+        is_reported
+    });
+    Connection::open_with_tls(broker.native(), None, Some(authority.client(&TLS13, None)));
 }
 
 #[test]

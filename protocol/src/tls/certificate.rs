@@ -1,5 +1,6 @@
 //! What is read from an X.509 certificate. Unlike rustls, this takes version 1.
 
+use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 use pkcs8::der::asn1::{AnyRef, BitStringRef};
@@ -123,6 +124,34 @@ impl Certificate {
         path
     }
 
+    /// The DNS names, wildcards and IP addresses in subjectAltName.
+    pub fn alternative_names(&self) -> Vec<String> {
+        let Ok((_, parsed)) = x509_parser::parse_x509_certificate(&self.der) else {
+            return Vec::new();
+        };
+        let extension = parsed.subject_alternative_name().ok().flatten();
+        let names = extension.iter().flat_map(|it| &it.value.general_names);
+        Vec::from_iter(names.filter_map(|name| match *name {
+            GeneralName::DNSName(name) => Some(name.to_owned()),
+            GeneralName::IPAddress(bytes) => {
+                let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+                let v6 = <[u8; 16]>::try_from(bytes).map(IpAddr::from);
+                Some(v4.or(v6).ok()?.to_string())
+            }
+            _ => None,
+        }))
+    }
+
+    /// Whether its key usage and extended key usage let a server sign handshakes.
+    pub fn is_for_servers(&self) -> bool {
+        self.is_for_servers
+    }
+
+    /// Whether its key usage and extended key usage let a client sign handshakes.
+    pub fn is_for_clients(&self) -> bool {
+        self.is_for_clients
+    }
+
     /// Whether Java's clients accept it for `host`.
     pub fn names(&self, host: &ServerName<'_>) -> bool {
         self.check_alternative_names(host).is_ok() || self.has_common_name(host)
@@ -150,7 +179,8 @@ impl Certificate {
         }
     }
 
-    pub(super) fn is_self_issued(&self) -> bool {
+    /// Whether its subject is its issuer, as in a root certificate.
+    pub fn is_self_issued(&self) -> bool {
         self.subject == self.issuer
     }
 

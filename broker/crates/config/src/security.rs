@@ -25,7 +25,7 @@ use super::{BrokerConfig, Listener, PLAINTEXT, Secret};
 const CLIENT_AUTH: &str = "ssl.client.auth";
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 /// The settings that `listener.name.NAME.` may precede.
-pub(crate) const PER_LISTENER: [&str; 16] = [
+pub(crate) const PER_LISTENER: [&str; 17] = [
     CLIENT_AUTH,
     MECHANISMS,
     tls::KEYSTORE,
@@ -40,6 +40,7 @@ pub(crate) const PER_LISTENER: [&str; 16] = [
     tls::TRUSTSTORE_TYPE,
     tls::INLINE_TRUSTSTORE,
     tls::HOST_CHECK,
+    tls::SAN_CHANGES,
     tls::VERSIONS,
     tls::CIPHER_SUITES,
 ];

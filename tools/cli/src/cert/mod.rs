@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Subcommand;
+use corelog_protocol::tls::{self, Certificate};
 use serde_json::json;
 
 use crate::args::Format;
@@ -28,7 +29,8 @@ pub(crate) enum CertCommand {
     /// java.properties log in as `admin`, the initial user of users.toml, with a random password.
     ///
     /// Certificates have P-256 keys and last a year. Run it again to renew or add those that --host
-    /// and --client name; the authority and the settings are kept.
+    /// and --client name; the authority, the settings and the names in broker.pem are kept. To
+    /// drop a name, delete broker.pem first, and restart the brokers afterwards.
     Create {
         /// The directory, created if missing.
         dir: PathBuf,
@@ -86,6 +88,7 @@ pub(crate) fn run(command: &CertCommand, format: Format) -> anyhow::Result<ExitC
     };
     let keeps_settings = dir.has(BROKER_FILE);
     dir.write_if_missing(BROKER_FILE, &broker_settings(&dir, protocols))?;
+    let names = broker_names(&dir).join(", ");
     let result = json!({ "written": dir.written() });
     output::print(format, &result, |out| {
         for path in dir.written() {
@@ -104,11 +107,7 @@ pub(crate) fn run(command: &CertCommand, format: Format) -> anyhow::Result<ExitC
             )?;
         }
         if keeps_settings && !hosts.is_empty() {
-            writeln!(
-                out,
-                "{BROKER_CERTIFICATE} now names only {}",
-                hosts.join(", ")
-            )?;
+            writeln!(out, "{BROKER_CERTIFICATE} now names {names}")?;
         }
         for name in clients {
             let file = dir.file(&format!("client-{name}.properties"));
@@ -132,16 +131,19 @@ pub(crate) fn create(
     clients: &[String],
 ) -> anyhow::Result<()> {
     let authority = Authority::open_or_create(dir)?;
-    if !hosts.is_empty() {
+    if !hosts.is_empty() || !dir.has(BROKER_CERTIFICATE) {
+        let mut names = broker_names(dir);
+        for host in hosts {
+            if !names.contains(host) {
+                names.push(host.clone());
+            }
+        }
+        if names.is_empty() {
+            names.extend(LOOPBACK.map(str::to_owned));
+        }
         dir.write(
             BROKER_CERTIFICATE,
-            &authority.issue(Subject::Broker(hosts))?,
-        )?;
-    } else if !dir.has(BROKER_CERTIFICATE) {
-        let hosts = LOOPBACK.map(str::to_owned);
-        dir.write(
-            BROKER_CERTIFICATE,
-            &authority.issue(Subject::Broker(&hosts))?,
+            &authority.issue(Subject::Broker(&names))?,
         )?;
     }
     for name in clients {
@@ -151,6 +153,14 @@ pub(crate) fn create(
         dir.write_if_missing(&format!("client-{name}.properties"), &settings)?;
     }
     settings::write_administrator(dir)
+}
+
+/// Empty if the brokers' certificate is missing or damaged.
+fn broker_names(dir: &Directory) -> Vec<String> {
+    let text = dir.read(BROKER_CERTIFICATE).unwrap_or_default();
+    let chain = tls::certificates(text.as_bytes()).unwrap_or_default();
+    let own = chain.first().and_then(|it| Certificate::parse(it).ok());
+    own.map(|it| it.alternative_names()).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -187,6 +197,20 @@ mod tests {
         create(&mut dir, &["a.example".to_owned()], &[]).unwrap();
         let expected = ["client-ann.pem", "client-ann.properties", "broker.pem"];
         assert_eq!(dir.written(), expected.map(|name| dir.file(name)));
+    }
+
+    #[test]
+    fn hosts_are_added_unless_the_certificate_was_deleted() {
+        let (_temporary, mut dir) = created();
+        let hosts = ["::1", "*.a.example"].map(str::to_owned);
+        create(&mut dir, &hosts, &[]).unwrap();
+        assert_eq!(
+            broker_names(&dir),
+            ["localhost", "127.0.0.1", "::1", "*.a.example"]
+        );
+        fs::remove_file(dir.file(BROKER_CERTIFICATE)).unwrap();
+        create(&mut dir, &hosts, &[]).unwrap();
+        assert_eq!(broker_names(&dir), hosts);
     }
 
     #[test]

@@ -88,6 +88,11 @@ macro_rules! append_rows {
             ssl_endpoint_identification_algorithm: Option<String> = Some("https".to_owned()),
             Allowed::OptionalText("`https`");
 
+        /// Whether a renewed certificate may drop names that this node does not advertise.
+        "ssl.allow.san.changes" =>
+            ssl_allow_san_changes: bool = false,
+            Allowed::Boolean;
+
         /// Whether clients that use `SSL` present a certificate.
         "ssl.client.auth" =>
             ssl_client_auth: ClientAuth = ClientAuth::None,

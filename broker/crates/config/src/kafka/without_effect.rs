@@ -134,7 +134,6 @@ pub(crate) const ALL: &[&str] = &[
     "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms",
     "sasl.oauthbearer.scope.claim.name",
     "ssl.allow.dn.changes",
-    "ssl.allow.san.changes",
     "ssl.protocol",
     "ssl.secure.random.implementation",
     // Details of features that are missing, and whose use fails with an error.

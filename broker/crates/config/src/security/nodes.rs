@@ -24,7 +24,7 @@ pub struct NodeLogin {
 }
 
 impl NodeLogins {
-    pub(super) fn need_certificates(&self) -> bool {
+    pub fn need_certificates(&self) -> bool {
         self.metadata.needs_certificate || self.records.needs_certificate
     }
 }

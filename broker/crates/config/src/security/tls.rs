@@ -22,6 +22,7 @@ pub(super) const TRUSTSTORE_PASSWORD: &str = "ssl.truststore.password";
 pub(super) const TRUSTSTORE_TYPE: &str = "ssl.truststore.type";
 pub(super) const INLINE_TRUSTSTORE: &str = "ssl.truststore.certificates";
 pub(super) const HOST_CHECK: &str = "ssl.endpoint.identification.algorithm";
+pub(super) const SAN_CHANGES: &str = "ssl.allow.san.changes";
 pub(super) const VERSIONS: &str = "ssl.enabled.protocols";
 pub(super) const CIPHER_SUITES: &str = "ssl.cipher.suites";
 
@@ -56,6 +57,7 @@ pub struct TlsSettings {
     pub cipher_suites: Option<String>,
     /// Whether a node that is called must have the dialled host in its certificate.
     pub checks_host: bool,
+    pub allows_san_changes: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -137,6 +139,12 @@ impl BrokerConfig {
             checks_host: self.checks_hosts_of_nodes(),
             ..merged
         })
+    }
+
+    /// Whether other nodes are listed, and `settings` apply to connections to or from them.
+    pub fn is_tls_between_nodes(&self, settings: &TlsSettings) -> bool {
+        let listeners = self.peer_tls_listeners().map(|it| self.tls_settings(it));
+        self.lists_other_nodes() && listeners.chain(self.peer_tls()).any(|it| it == *settings)
     }
 
     /// `None` unless the listener `name` exists and has TLS.
@@ -266,6 +274,11 @@ impl BrokerConfig {
             checks_host: self
                 .own_or_shared(listener, HOST_CHECK, host_check)
                 .is_some(),
+            allows_san_changes: self.own_or_shared(
+                listener,
+                SAN_CHANGES,
+                &self.ssl_allow_san_changes,
+            ),
         }
     }
 

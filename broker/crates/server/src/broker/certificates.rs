@@ -5,6 +5,7 @@
 
 mod files;
 mod reloader;
+mod renewal;
 #[cfg(test)]
 mod tests;
 mod warnings;
@@ -22,6 +23,7 @@ use corelog_runtime::{now, unix_millis};
 use super::StartError;
 use super::sockets::Sockets;
 use reloader::{Reloader, State};
+use renewal::RenewalChecks;
 use warnings::validity_warnings;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -38,7 +40,8 @@ impl Certificates {
     pub(super) fn load(config: &BrokerConfig) -> Result<Self, StartError> {
         let mut reloaders = Vec::new();
         for (settings, hosts) in distinct_settings(config) {
-            reloaders.push(Reloader::new(settings, hosts).map_err(StartError::Tls)?);
+            let checks = RenewalChecks::new(config, &settings, hosts);
+            reloaders.push(Reloader::new(settings, checks).map_err(StartError::Tls)?);
         }
         let states = Vec::from_iter(reloaders.iter().map(|it| Arc::clone(&it.state)));
         let (reloads, requests) = mpsc::sync_channel(MAX_QUEUED_RELOADS);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use corelog_config::{Secret, TlsFile, TlsSettings, TlsSource};
 use corelog_protocol::tls::{self, Certificate, KeyFileError, Passwords, Trust};
 use corelog_runtime::tls::{Credentials, Verifiers};
-use rustls::pki_types::UnixTime;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::sign::CertifiedKey;
 
 /// Many times a system's whole bundle of authorities.
@@ -36,7 +36,7 @@ pub(super) struct Loaded {
     pub(super) path: Vec<Certificate>,
     pub(super) truststores: Vec<(TlsFile, Vec<Certificate>)>,
     key: CertifiedKey,
-    trust: Arc<Trust>,
+    pub(super) trust: Arc<Trust>,
 }
 
 impl KeyFiles {
@@ -93,12 +93,20 @@ impl Loaded {
         &self.path[0]
     }
 
+    /// What a handshake sends.
+    pub(super) fn chain(&self) -> &[CertificateDer<'static>] {
+        &self.key.cert
+    }
+
     /// Whether the chain verifies against the truststore, which may be for clients alone.
     pub(super) fn is_trusted(&self) -> bool {
-        let chain = &self.key.cert;
-        self.trust
-            .verify_server(&chain[0], &chain[1..], None, UnixTime::now())
-            .is_ok()
+        self.verify(&self.trust).is_ok()
+    }
+
+    /// Verifies the chain as a server's, whatever its names.
+    pub(super) fn verify(&self, trust: &Trust) -> Result<(), rustls::Error> {
+        let chain = self.chain();
+        trust.verify_server(&chain[0], &chain[1..], None, UnixTime::now())
     }
 
     pub(super) fn credentials(&self, settings: &TlsSettings) -> Result<Credentials, String> {

@@ -1,18 +1,16 @@
 //! Decides when the contents of one set of key files replace those in use.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use corelog_config::TlsSettings;
 use corelog_runtime::tls::TlsContext;
 
 use super::files::{KeyFiles, Loaded};
-use super::unix_seconds;
+use super::renewal::RenewalChecks;
 use super::warnings::warn_about;
 
 pub(super) struct Reloader {
-    /// The advertised hosts, which the certificate should name.
-    pub(super) hosts: BTreeSet<String>,
+    pub(super) checks: RenewalChecks,
     pub(super) state: Arc<State>,
     in_use: KeyFiles,
     /// Whether the chain in use verified against the truststore when it was loaded.
@@ -42,12 +40,12 @@ impl State {
 }
 
 impl Reloader {
-    pub(super) fn new(settings: TlsSettings, hosts: BTreeSet<String>) -> Result<Self, String> {
+    pub(super) fn new(settings: TlsSettings, checks: RenewalChecks) -> Result<Self, String> {
         let files = KeyFiles::read(&settings)?;
         let loaded = files.parse(&settings)?;
-        warn_about(&loaded, &hosts);
+        warn_about(&loaded, &checks.hosts);
         Ok(Self {
-            hosts,
+            checks,
             was_trusted: loaded.is_trusted(),
             state: Arc::new(State {
                 context: TlsContext::new(loaded.credentials(&settings)?),
@@ -101,35 +99,17 @@ impl Reloader {
             .parsed
             .get_or_insert_with(|| files.parse(settings))
             .clone()?;
-        self.check_renewal(&loaded)?;
+        let old = Arc::clone(&self.state.status().loaded);
+        self.checks.check(&old, &loaded, self.was_trusted)?;
         let credentials = loaded.credentials(settings)?;
         if validate_only {
             return Ok(());
         }
         self.state.context.renew(credentials);
         tracing::info!(setting = %loaded.keystore.setting, "reloaded the certificates");
-        warn_about(&loaded, &self.hosts);
+        warn_about(&loaded, &self.checks.hosts);
         (self.in_use, self.was_trusted) = (files.clone(), loaded.is_trusted());
         self.state.status().loaded = loaded;
-        Ok(())
-    }
-
-    fn check_renewal(&self, new: &Loaded) -> Result<(), String> {
-        if new.own().der == self.state.status().loaded.own().der {
-            return Ok(());
-        }
-        let setting = &new.keystore.setting;
-        if !new.own().validity.contains(&unix_seconds()) {
-            return Err(format!(
-                "the new certificate of `{setting}` has expired or is not valid yet: check its dates and the clock"
-            ));
-        }
-        if self.was_trusted && !new.is_trusted() {
-            return Err(format!(
-                "unlike the old certificate of `{setting}`, the new one does not verify against the truststore: \
-                 append its intermediate certificates. To change the authority, update the truststore or restart"
-            ));
-        }
         Ok(())
     }
 

@@ -1,5 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod renewals;
+
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
@@ -46,8 +48,13 @@ fn reloader_of(keystore: PathBuf, truststore: Option<PathBuf>) -> Reloader {
         kafka_advertised_host: Some("other".to_owned()),
         ..BrokerConfig::default()
     };
-    let [(settings, hosts)] = distinct_settings(&config).try_into().unwrap();
-    Reloader::new(settings, hosts).unwrap()
+    reloader_for(&config)
+}
+
+fn reloader_for(config: &BrokerConfig) -> Reloader {
+    let [(settings, hosts)] = distinct_settings(config).try_into().unwrap();
+    let checks = RenewalChecks::new(config, &settings, hosts);
+    Reloader::new(settings, checks).unwrap()
 }
 
 /// Polls twice, and returns whether the certificate has changed.
@@ -122,7 +129,7 @@ fn missing_names_and_the_last_week_are_reported() {
     let loaded = &reloader.state.status().loaded;
     let certificate = loaded.own();
     assert_eq!(
-        Vec::from_iter(missing_names(certificate, &reloader.hosts)),
+        Vec::from_iter(missing_names(certificate, &reloader.checks.hosts)),
         ["other"]
     );
     let warning =
@@ -149,7 +156,7 @@ fn versions_and_suites_must_leave_one_for_the_key() {
         settings.versions = Some(versions.to_owned());
         settings.cipher_suites = Some(suites.to_owned());
         assert_eq!(
-            Reloader::new(settings, BTreeSet::new()).is_ok(),
+            Reloader::new(settings, RenewalChecks::default()).is_ok(),
             is_usable,
             "{suites}"
         );
