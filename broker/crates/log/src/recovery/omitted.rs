@@ -25,6 +25,7 @@ use corelog_log_core::canary::{Canary, is_planted};
 use corelog_log_core::partition::directory::{
     EPOCH_CHECKPOINT, PARTITION_METADATA, owner_named_in,
 };
+use corelog_log_core::partition::{LOST_OFFSETS, OffsetRanges};
 use corelog_log_core::paths::DATA_FOLDER;
 use corelog_log_core::segments::base_offset_of;
 use corelog_log_journal::format::EntryKind;
@@ -207,7 +208,14 @@ async fn changed_since_checkpoint(
             return Ok(Some(format!("{path} was trimmed to {length} bytes")));
         }
     }
-    let (log_start, dir) = (start.log_start, dir.display());
-    let is_gone = first.is_some_and(|first| first > log_start);
+    let log_start = start.log_start;
+    let Some(first) = first.filter(|first| *first > log_start) else {
+        return Ok(None);
+    };
+    // A repair keeps the log start offset when the oldest segments are lost, and lists their offsets.
+    let listed = read_text(storage, &dir.join(LOST_OFFSETS)).await?;
+    let lost = OffsetRanges::decode(listed.as_bytes()).unwrap_or_default();
+    let is_gone = lost.first_within(log_start..first) != Some(log_start..first);
+    let dir = dir.display();
     Ok(is_gone.then(|| format!("the segment of offset {log_start} was removed from {dir}")))
 }
