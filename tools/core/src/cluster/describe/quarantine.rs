@@ -26,8 +26,10 @@ fn finding(broker: BrokerId, quarantine: &Quarantine) -> Finding {
             "broker {broker} keeps directories in quarantine that may hold the last copy of acknowledged records: {directories}"
         ),
         remedy: format!(
-            "on its machine, read each with `corelog log dump --records {}/FOLDER`, produce again what the topic lacks, then \
-             remove the directory. The broker never removes them",
+            "on its machine, read each with `corelog log dump --records {0}/FOLDER`, produce again what the topic lacks, then \
+             remove the directory. The broker never removes them. If a crash has left `journal/set-aside-*`, the newest \
+             records may be only there: first read `corelog log dump --records {0}/../journal/set-aside-*/*.journal` too, \
+             and keep the directory if that does not show all records",
             quarantine.path
         ),
     }

@@ -4,15 +4,17 @@
 
 use std::fmt::{self, Display};
 use std::fs::File;
+use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use corelog_log::ShardFile;
 use corelog_log::inspect::{BLOCK, GROUP_HEADER_BYTES, JournalEntry, JournalGroup};
+use corelog_protocol::record::BatchView;
 use serde::Serialize;
 
 use super::lines::Lines;
-use super::small;
+use super::{segment, small};
 use crate::log::small_file::LARGEST_RING;
 
 /// A body beyond this is not shown.
@@ -178,7 +180,7 @@ pub(super) fn is_ring(path: &Path) -> bool {
     matches!(ShardFile::of(path), Some((_, ShardFile::CACHE_RING)))
 }
 
-pub(super) fn ring(path: &Path, lines: &mut Lines) -> anyhow::Result<()> {
+pub(super) fn ring(path: &Path, with_records: bool, lines: &mut Lines) -> anyhow::Result<()> {
     let Some(bytes) = small::read(path, LARGEST_RING, lines)? else {
         return Ok(());
     };
@@ -192,14 +194,15 @@ pub(super) fn ring(path: &Path, lines: &mut Lines) -> anyhow::Result<()> {
             entries: copy.entry_count(),
         };
         lines.item("copy", &line)?;
-        for ((entry, _), has_gaps) in copy.copied_entries(body).zip(copy.gaps(body)) {
-            lines.item("entry", &EntryLine::of(&entry, has_gaps))?;
+        let entries = copy.copied_entries(body).zip(copy.entries(body).flatten());
+        for (((entry, _), (_, bytes)), has_gaps) in entries.zip(copy.gaps(body)) {
+            dump_entry(&entry, has_gaps, with_records.then_some(bytes), lines)?;
         }
     }
     Ok(())
 }
 
-pub(super) fn dump(path: &Path, lines: &mut Lines) -> anyhow::Result<()> {
+pub(super) fn dump(path: &Path, with_records: bool, lines: &mut Lines) -> anyhow::Result<()> {
     const WINDOW_BYTES: usize = 64 << 10;
     lines.begin(path)?;
     let file = File::open(path)?;
@@ -220,7 +223,7 @@ pub(super) fn dump(path: &Path, lines: &mut Lines) -> anyhow::Result<()> {
             continue;
         };
         let here = position + at as u64;
-        let is_whole = dump_group(&file, here, length, &group, lines)?;
+        let is_whole = dump_group(&file, here, length, &group, with_records, lines)?;
         // A corrupt group's length is unreliable and may span older groups.
         position = here
             + if is_whole {
@@ -237,6 +240,7 @@ fn dump_group(
     position: u64,
     length: u64,
     group: &JournalGroup,
+    with_records: bool,
     lines: &mut Lines,
 ) -> anyhow::Result<bool> {
     let start = position + GROUP_HEADER_BYTES as u64;
@@ -261,10 +265,37 @@ fn dump_group(
     lines.item("group", &line)?;
     for (entry, has_gaps) in group.entries(&body).zip(group.gaps(&body)) {
         match entry {
-            Some((entry, _)) => lines.item("entry", &EntryLine::of(&entry, has_gaps))?,
+            Some((entry, bytes)) => {
+                dump_entry(&entry, has_gaps, with_records.then_some(bytes), lines)?;
+            }
             // The group is either partly overwritten or corrupt. `verify` tells which.
             None => lines.remark("its other entries are not whole")?,
         }
     }
     Ok(line.is_valid)
+}
+
+/// With `bytes`, it also prints the records of the whole batches that they begin with.
+fn dump_entry(
+    entry: &JournalEntry,
+    has_gaps: bool,
+    bytes: Option<&[u8]>,
+    lines: &mut Lines,
+) -> io::Result<()> {
+    lines.item("entry", &EntryLine::of(entry, has_gaps))?;
+    let Some(mut bytes) = bytes.filter(|_| ["append", "extent"].contains(&entry.kind)) else {
+        return Ok(());
+    };
+    while let Ok((batch, rest)) = BatchView::parse(bytes)
+        && batch.verify_crc().is_ok()
+    {
+        segment::print_records(&batch, lines)?;
+        bytes = rest;
+    }
+    match bytes.is_empty() && entry.kind == "append" {
+        true => Ok(()),
+        false => lines.remark(
+            "some records are not shown, because this entry does not hold their batches whole",
+        ),
+    }
 }

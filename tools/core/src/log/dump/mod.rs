@@ -67,8 +67,8 @@ fn dump(path: &Path, arguments: &DumpArguments, lines: &mut Lines) -> anyhow::Re
         "txnindex" => transactions::list(path, lines)?,
         "checkpoint" => small::checkpoint(path, lines)?,
         "blocks" => small::blocks(path, lines)?,
-        "journal" if journal::is_ring(path) => journal::ring(path, lines)?,
-        "journal" => journal::dump(path, lines)?,
+        "journal" if journal::is_ring(path) => journal::ring(path, arguments.records, lines)?,
+        "journal" => journal::dump(path, arguments.records, lines)?,
         "progress" => journal::progress(path, lines)?,
         "metadata" | "properties" => small::text(path, lines)?,
         // `leader-epoch-checkpoint`, and Kafka's like `recovery-point-offset-checkpoint`.

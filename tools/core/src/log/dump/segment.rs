@@ -247,10 +247,13 @@ fn print(path: &Path, batch: &Batch, with_records: bool, lines: &mut Lines) -> i
     }
     let mut bytes = vec![0; batch.size];
     File::open(path)?.read_exact_at(&mut bytes, batch.position)?;
-    let view = match BatchView::parse(&bytes) {
-        Ok((view, _)) => view,
-        Err(error) => return lines.damage(&error.to_string()),
-    };
+    match BatchView::parse(&bytes) {
+        Ok((view, _)) => print_records(&view, lines),
+        Err(error) => lines.damage(&error.to_string()),
+    }
+}
+
+pub(super) fn print_records(view: &BatchView<'_>, lines: &mut Lines) -> io::Result<()> {
     let mut scratch = Vec::new();
     let records = match view.records(&mut scratch, LARGEST_BATCH) {
         Ok(records) => records,
