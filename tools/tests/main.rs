@@ -22,6 +22,7 @@ mod log_transactions;
 mod log_verify;
 mod mirror;
 mod records;
+mod remedies;
 mod remote;
 mod streams;
 mod transactions;

@@ -205,7 +205,7 @@ impl ShardState {
     fn remedy(&self, owned: &OwnedPartition) -> String {
         let by_itself = self.automatic_remedy(owned);
         format!(
-            "{by_itself}restore it from a backup, or delete its topic, or stop the broker and have it serve \
+            "{by_itself}restore it from a backup, or stop the broker and have it serve \
              what the segments hold: corelog log repair {} --partition {} --accept --apply",
             self.storage.data_dir().display(),
             owned.directory()

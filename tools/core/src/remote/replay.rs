@@ -64,8 +64,8 @@ impl Replay<'_> {
                     patiently(async || self.source.committed_batches(manifest, object).await)
                         .await?;
                 let batches = batches.with_context(|| format!(
-                    "{} is gone. If the old cluster runs, it has just replaced the backup: delete the topic, and \
-                     run the command again. Otherwise put the object back",
+                    "{} is gone. If the old cluster runs, it has just replaced the backup: if no client has written to the \
+                     topic, delete it, and run the command again. Otherwise put the object back",
                     manifest.prefix().key(&object.key(manifest.partition))
                 ))?;
                 for batch in batches {
@@ -155,7 +155,7 @@ impl Replay<'_> {
     fn differs(&self) -> String {
         format!(
             "partition {} has other records than its backup, because a client has written to it, or the backup \
-             was replaced after an interrupted restore: stop the clients, delete the topic, and run the command again",
+             was replaced after an interrupted restore: restore the backup beside this topic, with --topic and --as",
             self.partition.partition
         )
     }

@@ -153,7 +153,7 @@ pub(super) fn check(
         }
         Err(problem) => findings.add(Finding::damage(
             &path,
-            format!("the checkpoint is {problem}; no broker starts without it"),
+            format!("the checkpoint is {problem}; without it, a broker starts only if it has replicated partitions, and copies those again"),
         )),
     }
     // What a checkpoint covers must be known before the journals are read.

@@ -17,7 +17,9 @@ const RESTORE_METADATA: &str = "a node of a cluster copies the metadata from the
                                 `corelog cluster recover --join` if it has another directory's metadata; a \
                                 single broker needs `metadata` and `meta.properties` from a backup";
 const RESTORE_PARTITION: &str = "a partition with other replicas is copied from them after the next start; \
-                                 otherwise restore its directory from a backup, or delete its topic";
+                                 otherwise restore its directory from a backup. Without one, export the \
+                                 topic's other partitions with `corelog consume TOPIC -e -p PARTITION \
+                                 --format json`, and only then delete the topic";
 
 /// Checks `meta.properties` and `metadata/`. `None` if they place no partitions, or cannot be used.
 pub(super) fn check(root: &Path, findings: &mut Findings) -> Option<Assignment> {

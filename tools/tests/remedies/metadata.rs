@@ -1,0 +1,160 @@
+//! The remedies for lost or conflicting metadata.
+
+use std::fs;
+
+use corelog_harness::Cluster;
+
+use super::site::*;
+
+/// Broker 3 has the only replica of `single`.
+fn filled() -> Site {
+    let site = Site::start("");
+    site.create("orders", &[3, 2, 1], "");
+    site.create("single", &[3], "");
+    site.produce("orders single", 0..30);
+    site
+}
+
+fn on_directory(site: &Site, command: &str, id: i32) -> String {
+    site.run(&format!(
+        "{command} --data-dir {}",
+        site.cluster.data_dir(id).display()
+    ))
+}
+
+/// Recovers the quorum from broker 1 while the others are away, and returns the further advice.
+fn recover(site: &mut Site) -> String {
+    let advice = site.until_printed("cluster describe", "stop the others and see");
+    site.kill(&[1]);
+    let command = command_in(&advice, "cluster recover");
+    let advice = on_directory(site, command.trim_end_matches("--help"), 1);
+    site.cluster.run(&[1]);
+    advice
+}
+
+#[test]
+fn recovering_a_quorum_keeps_the_records_of_all_directories_that_are_left() {
+    let mut site = filled();
+    site.kill(&[2, 3]);
+    site.cluster.wipe(2);
+    let advice = recover(&mut site);
+    // The advice goes through the brokers in order, so broker 3 is still away at first.
+    site.until_printed("cluster describe", "broker 2 at");
+    site.output(&command_in(&advice, "topic elect"));
+    site.repeat(&command_in(&advice, "broker remove").replace("ID", "2"));
+    let join = command_in(&advice, "cluster recover --join");
+    site.run(&join.replace("DIR", site.cluster.data_dir(3).to_str().unwrap()));
+    site.cluster.run(&[3]);
+    site.assert_all_hold("orders", &[3, 1], 0..30);
+    site.assert_reads("single", 0..30);
+}
+
+/// Scenario: the node that is left was down while records were written and a topic was created.
+#[test]
+fn a_node_that_a_recovery_left_out_joins_with_its_later_records() {
+    let mut site = filled();
+    site.kill(&[1]);
+    site.produce("orders single", 30..40);
+    site.create("later", &[3], "");
+    site.produce("later", 0..30);
+    site.kill(&[2, 3]);
+    let advice = on_directory(&site, "cluster recover", 1);
+    site.cluster.run(&[1]);
+    site.until_printed(
+        &command_in(&advice, "topic elect"),
+        "orders-0 is led by broker 1",
+    );
+    site.cluster.spawn(3, &[]);
+    let advice = site.until_logged(3, "cluster recover --join");
+    site.kill(&[3]);
+    on_directory(&site, &command_in(&advice, "cluster recover"), 3);
+    site.cluster.run(&[3]);
+    site.assert_reads("single", 0..40);
+    site.until_in_sync("orders", 2);
+    assert_eq!(site.empty_quarantine(3, "orders"), Vec::from_iter(0..40));
+    site.create("later", &[1], "");
+    assert_eq!(site.empty_quarantine(3, "later"), Vec::from_iter(0..30));
+}
+
+#[test]
+fn a_directory_with_another_nodes_metadata_joins_with_its_partitions() {
+    let mut site = filled();
+    site.kill(&[2, 3]);
+    let [other, own] = [2, 3].map(|it| site.cluster.data_dir(it).join("metadata"));
+    copy_folder(&other, &own);
+    site.cluster.run(&[2]);
+    site.cluster.spawn(3, &[]);
+    let advice = site.cluster.startup_failure_of(3).errors;
+    on_directory(&site, &command_in(&advice, "cluster recover"), 3);
+    site.cluster.run(&[3]);
+    site.assert_all_hold("orders", &[3, 2, 1], 0..30);
+    site.assert_reads("single", 0..30);
+}
+
+/// The cluster must not take the empty directory for the one that has a topic's only replica.
+#[test]
+fn moving_a_directory_away_to_start_empty_can_be_undone() {
+    let mut site = Site::start("");
+    site.create("single", &[3], "");
+    site.produce("single", 0..30);
+    site.stop(&[3]);
+    let (dir, away) = (
+        site.cluster.data_dir(3),
+        site.cluster.root_dir().join("away"),
+    );
+    let checkpoint = dir.join("journal/start.checkpoint");
+    let backup = fs::read(&checkpoint).unwrap();
+    corrupt(&checkpoint);
+    site.cluster.spawn(3, &[]);
+    let advice = site.cluster.startup_failure_of(3).errors;
+    assert!(
+        advice.contains("move the directory away to start empty"),
+        "{advice}"
+    );
+    fs::rename(&dir, &away).unwrap();
+    site.cluster.spawn(3, &[]);
+    site.until_logged(3, "holds the only complete replica");
+    site.kill(&[3]);
+    copy_folder(&away, &dir);
+    fs::write(checkpoint, backup).unwrap();
+    site.cluster.run(&[3]);
+    site.assert_reads("single", 0..30);
+}
+
+#[test]
+fn an_abandoned_node_that_returns_keeps_its_records_in_quarantine() {
+    let mut site = filled();
+    site.stop(&[3]);
+    site.repeat("cluster voters remove 3");
+    site.repeat("broker remove 3 --abandon-partitions");
+    site.cluster.spawn(3, &[]);
+    let advice = site.until_logged(3, "does not know this data directory");
+    site.kill(&[3]);
+    on_directory(&site, &command_in(&advice, "cluster recover"), 3);
+    site.cluster.run(&[3]);
+    site.until_logged(
+        3,
+        "delete them, unless its topic or some of its records are missing",
+    );
+    for topic in ["orders", "single"] {
+        assert_eq!(site.empty_quarantine(3, topic), Vec::from_iter(0..30));
+    }
+}
+
+#[test]
+fn a_node_with_another_clusters_directory_joins_with_an_empty_one() {
+    let mut site = Site::start("");
+    site.create("orders", &[3, 2, 1], "");
+    site.produce("orders", 0..30);
+    site.stop(&[3]);
+    let mut other = Cluster::plan(&[3], "");
+    other.run(&[3]);
+    other.stop(3);
+    copy_folder(&other.data_dir(3), &site.cluster.data_dir(3));
+    site.cluster.spawn(3, &[]);
+    site.until_logged(3, "with an empty data directory");
+    site.kill(&[3]);
+    site.cluster.wipe(3);
+    site.cluster.run(&[3]);
+    site.assert_all_hold("orders", &[3, 2, 1], 0..30);
+}

@@ -1,0 +1,137 @@
+//! The remedies for a store that has more than its cluster.
+
+use std::fs;
+
+use super::objects::{Store, TIERED, back_up, free_disks, upload};
+use super::site::*;
+
+/// All brokers are down, and have returned to a backup. Since that, the store has got the records of
+/// `orders` up to 90, those of `table` up to 5, and the topic `unknown`.
+fn gone_back() -> (Store, Site) {
+    let (store, mut site) = Store::with_site();
+    free_disks(&site);
+    back_up(&site, 0..2);
+    let dirs = ALL.map(|it| site.cluster.data_dir(it));
+    site.kill(&ALL);
+    dirs.iter()
+        .for_each(|it| copy_folder(it, &it.with_extension("backup")));
+    site.cluster.run(&ALL);
+    upload(&site, "orders", 80..90);
+    back_up(&site, 2..5);
+    site.create("unknown", &ALL, TIERED);
+    upload(&site, "unknown", 0..3);
+    site.until_printed(
+        &format!("remote list {} --topic unknown", store.url()),
+        "current",
+    );
+    site.kill(&ALL);
+    dirs.iter()
+        .for_each(|it| copy_folder(&it.with_extension("backup"), it));
+    (store, site)
+}
+
+fn save(store: &Store, site: &Site, advice: &str, topic: &str) {
+    let restore = command_in(advice, "remote restore");
+    site.run(&restore.replace("TOPIC", topic).replace("URL", &store.url()));
+}
+
+#[test]
+fn a_takeover_and_the_deletion_of_an_unknown_log_follow_the_saving_of_their_records() {
+    let (store, mut site) = gone_back();
+    site.cluster.run(&ALL);
+    let advice = site.until_reported("To take over");
+    save(&store, &site, &advice, "orders");
+    save(&store, &site, &advice, "table");
+    site.run(&command_in(&advice, "config set"));
+    upload(&site, "orders", 80..85);
+
+    let advice = site.until_printed("remote verify", "does not know this log");
+    site.run(&command_in(&advice, "remote restore"));
+    fs::remove_dir_all(store.path(word_after(&advice, "uses it, delete "))).unwrap();
+    site.assert_reads("orders", 0..85);
+    site.assert_reads("orders-later", 0..90);
+    site.assert_reads("table-later", 0..5);
+    site.assert_reads("unknown-saved", 0..3);
+}
+
+/// Scenario: no lease tells the cluster that it has gone back.
+#[test]
+fn later_objects_and_backups_are_saved_before_they_are_dropped() {
+    let (store, mut site) = gone_back();
+    fs::remove_dir_all(store.of_cluster().join("lease")).unwrap();
+    site.cluster.run(&ALL);
+    // Each broker shows only its oldest trouble, and the controller has one of its own.
+    let described = site.until_printed("cluster describe --format=json", "\"controller\": ");
+    let mut order = ALL;
+    order.rotate_left(word_after(&described, "\"controller\": ").parse().unwrap());
+    site.assign("orders", &order);
+    order.rotate_left(1);
+    site.assign("table", &order);
+    site.produce("orders", 80..85);
+
+    let advice = site.until_reported("switch the topic's tiering off and on");
+    save(&store, &site, &advice, "orders");
+    site.run(
+        "config set --topic orders remote.storage.enable=false remote.log.delete.on.disable=true",
+    );
+    site.run("config set --topic orders remote.storage.enable=true");
+    site.until_described("orders", |it| it["tiers"]["remote_end_offset"] == 85);
+
+    let advice = site.until_reported("its backup has records that the log lacks");
+    save(&store, &site, &advice, "table");
+    fs::remove_dir_all(store.path(word_after(&advice, "and then delete "))).unwrap();
+    site.assert_reads("orders", 76..85);
+    site.assert_reads("orders-later", 0..90);
+    site.assert_reads("table-later", 0..5);
+}
+
+#[test]
+fn a_rehearsals_topic_is_deleted_and_restored_again() {
+    let (store, site) = Store::with_site();
+    let restore = format!("remote restore {} --topic orders --as copy", store.url());
+    site.run(&restore);
+    upload(&site, "orders", 80..85);
+    site.run(&command_in(&site.output(&restore).1, "topic delete"));
+    site.run(&restore);
+    site.assert_all_hold("copy", &ALL, 0..85);
+}
+
+#[test]
+fn a_restore_without_a_damaged_object_has_all_other_records() {
+    let (store, mut old) = Store::with_site();
+    old.kill(&ALL);
+    corrupt(&store.objects()[0]);
+    let (_own, site) = Store::with_site();
+    let restore = format!("remote restore {} --topic orders --as copy", store.url());
+    let advice = site.until_printed(&restore, "move it away to restore without it");
+    let object = word_after(&advice, "cannot read ").trim_end_matches(':');
+    fs::rename(store.path(object), site.cluster.root_dir().join("aside")).unwrap();
+    site.run(&format!("{restore} --after-gaps"));
+    site.assert_reads("copy", 19..80);
+}
+
+#[test]
+fn deleting_an_earlier_clusters_settings_leaves_its_records() {
+    let (store, mut site) = Store::with_site();
+    let id = format!(
+        "cluster.id={}",
+        store.of_cluster().file_name().unwrap().display()
+    );
+    site.until_printed(&format!("remote list {}", store.url()), "current");
+    site.kill(&ALL);
+    for broker in ALL {
+        site.cluster.wipe(broker);
+        site.cluster.spawn(broker, &["--set", &id]);
+    }
+    site.cluster.wait_for(&ALL);
+    site.create("new", &ALL, TIERED);
+    let advice = site.until_reported("belongs to an earlier cluster");
+    for words in ["restored, delete ", "/cluster and "] {
+        let folder = store.path(word_after(&advice, words));
+        if folder.exists() {
+            fs::remove_dir_all(folder).unwrap();
+        }
+    }
+    site.repeat(&format!("remote restore {} --topic orders", store.url()));
+    site.assert_reads("orders", 0..80);
+}
