@@ -59,6 +59,9 @@ fn a_takeover_and_the_deletion_of_an_unknown_log_follow_the_saving_of_their_reco
 fn later_objects_and_backups_are_saved_before_they_are_dropped() {
     let (store, mut site) = gone_back();
     fs::remove_dir_all(store.of_cluster().join("lease")).unwrap();
+    // Without this, only the snapshots in the store tell it, and the controller writes new ones.
+    let dirs = ALL.map(|it| format!("--data-dir {}", site.cluster.data_dir(it).display()));
+    site.run(&format!("cluster recover {}", dirs.join(" ")));
     site.cluster.run(&ALL);
     // Each broker shows only its oldest trouble, and the controller has one of its own.
     let described = site.until_printed("cluster describe --format=json", "\"controller\": ");
