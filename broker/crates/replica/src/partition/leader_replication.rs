@@ -47,7 +47,10 @@ impl Partition {
         }
         let finding = inner.with_followers(reached.leader_epoch, |in_sync| {
             // The follower may have records that this log has lost.
-            if finding != Some(Divergence::Agreed) && inner.log.completeness.is_backfilling.get() {
+            let is_needed = inner.log.completeness.is_backfilling.get()
+                || reached.log_end_offset <= inner.log.log_start_offset()
+                    && inner.is_start_in_doubt();
+            if finding != Some(Divergence::Agreed) && is_needed {
                 return Err(not_ready(reached.leader_epoch));
             }
             let finding = finding.ok_or_else(|| future_epoch(follower))?;
@@ -70,6 +73,12 @@ impl Partition {
             log_start_offset: inner.log.log_start_offset(),
             finding,
         })
+    }
+
+    /// Must be called when the log's withheld offsets have changed, which may settle its start.
+    #[doc(hidden)]
+    pub fn withheld_offsets_changed(&self) {
+        self.inner.advance();
     }
 
     /// Reads whole batches from offset `from` for a follower that passed the divergence check: up
@@ -340,6 +349,17 @@ impl Partition {
 }
 
 impl PartitionInner {
+    /// Whether offsets below the log start offset are awaited from another replica.
+    pub(super) fn is_start_in_doubt(&self) -> bool {
+        let (completeness, start) = (&self.log.completeness, self.log.log_start_offset());
+        completeness.suspect_start.get() == Some(start)
+            && (completeness
+                .withheld
+                .borrow()
+                .first_within(Offset::ZERO..start))
+            .is_some()
+    }
+
     /// Runs `decide` on the ISR state. Fails unless this replica has followers and has begun
     /// leading in `leader_epoch`.
     fn with_followers<T>(

@@ -36,7 +36,10 @@ pub(crate) struct ReplicaState {
     pub(super) lost: Vec<Range<Offset>>,
     /// Its log is not open, or has corrupt batches, so a read that fails would fail again.
     pub(super) is_damaged: bool,
+    /// It does not lead, whatever the caller's metadata says.
+    pub(super) is_follower: bool,
     pub(super) is_compacted: bool,
+    pub(super) end_offset: Option<Offset>,
     /// It is known to lack no record between its start and its end.
     pub(super) is_complete: bool,
     /// Whether it knows a reason for the caller's suspect start, if its own log begins earlier.
@@ -53,6 +56,7 @@ impl ShardState {
         let Some((partition, log)) = open.zip(self.storage.log().open_log(id)) else {
             return ReplicaState {
                 is_damaged: true,
+                is_follower: true,
                 ..ReplicaState::default()
             };
         };
@@ -86,6 +90,8 @@ impl ShardState {
             is_complete: !may_have_unknown_gaps && backfill.is_none_or(|it| it.wanted().is_empty()),
             lost,
             is_damaged: log.is_corrupt() || self.replicas.damaged().contains(id),
+            is_follower: self.replicas.led(id).is_none(),
+            end_offset: Some(log.log_end_offset()),
             is_compacted: log.may_be_compacted(),
             accounts_for_start,
         }
@@ -161,7 +167,8 @@ mod tests {
         for phase in ["Asking", "Waiting", "Settled"] {
             assert_round_trip::<ReplicaState>(&json!({
                 "phase": phase, "lost": lost, "is_damaged": true, "is_compacted": false,
-                "is_complete": true, "accounts_for_start": false,
+                "is_complete": true, "accounts_for_start": false, "is_follower": true,
+                "end_offset": 8,
             }));
         }
     }

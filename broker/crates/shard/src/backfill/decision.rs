@@ -32,11 +32,7 @@ pub(super) fn decide(own: BrokerId, partition: &PartitionImage, sources: &[Sourc
             (true, false) => Decision::CopyAgain(ReplicaFault::Diverged),
         };
     }
-    // One that waits lacks records too, and may be waiting for this one.
-    let can_replace = |it: &&Source| {
-        !it.unfit.is_empty() && !it.state.is_damaged && it.state.phase != Phase::Waiting
-    };
-    let mut holders = sources.iter().filter(can_replace).peekable();
+    let mut holders = sources.iter().filter(|it| it.can_take_over()).peekable();
     if holders.peek().is_none() {
         return Decision::Serve;
     }
@@ -102,6 +98,7 @@ mod tests {
                 },
                 empty: OffsetRanges::default(),
                 unfit: OffsetRanges::default(),
+                is_too_short: false,
                 error: None,
             }];
             assert_eq!(decide(own, &partition, &sources), Serve);

@@ -19,8 +19,21 @@ pub(super) struct Source {
     pub(super) empty: OffsetRanges,
     /// The offsets for which it has batches that could not be inserted.
     pub(super) unfit: OffsetRanges,
+    /// Its log ends before this one begins, so it cannot follow this one and keep its records.
+    pub(super) is_too_short: bool,
     /// Why the last of them could not.
     pub(super) error: Option<RepairError>,
+}
+
+impl Source {
+    /// Whether it has batches that do not fit, and could lead in place of this replica.
+    pub(super) fn can_take_over(&self) -> bool {
+        // One that waits lacks records too, and may be waiting for this one.
+        !self.unfit.is_empty()
+            && !self.is_too_short
+            && !self.state.is_damaged
+            && self.state.phase != Phase::Waiting
+    }
 }
 
 impl Backfill {
@@ -45,6 +58,7 @@ impl Backfill {
             state,
             empty: OffsetRanges::default(),
             unfit: OffsetRanges::default(),
+            is_too_short: false,
             error: None,
         })
     }
@@ -76,6 +90,10 @@ impl Backfill {
                         source
                             .unfit
                             .insert(offsets.start..offsets.end.min(source_end));
+                        source.is_too_short = source
+                            .state
+                            .end_offset
+                            .is_some_and(|end| end <= self.log.log_start_offset());
                         self.set_phase(phase);
                         source.error = Some(error);
                         break;

@@ -1,11 +1,13 @@
 //! The task of one log: rounds of asking the other replicas, until it has no lost or suspect offsets.
 
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_collections::DynSort;
 use corelog_log::{OffsetRanges, Provenance, RepairError, gaps};
 use corelog_metadata::PartitionImage;
+use corelog_protocol::record::split_batches;
 use corelog_protocol::{BrokerId, Offset, RouteHint};
 use corelog_runtime::{Instant, now, timeout};
 
@@ -24,6 +26,8 @@ const MAX_UNSETTLED_BACKOFF: Duration = Duration::from_secs(2);
 const MAX_BACKOFF: Duration = Duration::from_secs(60 * 60);
 /// How often a backoff checks for new lost or suspect offsets.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How much of a segment's beginning is searched for the markers of a repair.
+const MARKER_BYTES: usize = 16 << 10;
 
 struct Task {
     shard: Rc<ShardState>,
@@ -55,7 +59,7 @@ pub(super) async fn run(shard: Rc<ShardState>, backfill: Rc<Backfill>) {
         task.store().await;
         let max_backoff = match (backfill.phase.get(), backfill.is_paused.get()) {
             (Phase::Settled, false) if backfill.wanted().is_empty() => break,
-            (Phase::Settled, false) => MAX_BACKOFF,
+            (Phase::Settled, false) if log.completeness.withheld.borrow().is_empty() => MAX_BACKOFF,
             _ => MAX_UNSETTLED_BACKOFF,
         };
         let until = now() + backoff.min(max_backoff);
@@ -86,6 +90,9 @@ impl Backfill {
             {
                 continue;
             }
+            let markers = self
+                .suspect_markers(offsets.start.max(segment.base_offset))
+                .await;
             let gaps = gaps::find(log, segment.base_offset, f64::INFINITY).await;
             // Otherwise all batches of the segment are compared.
             if let Ok(gaps) = gaps
@@ -94,9 +101,25 @@ impl Backfill {
                 for set in [&self.suspect_gaps, &log.completeness.withheld] {
                     set.borrow_mut().remove(offsets.clone());
                     set.borrow_mut().extend(gaps.iter().cloned());
+                    set.borrow_mut().extend(markers.clone());
                 }
             }
         }
+    }
+
+    /// A repair of a lost end closes open transactions with markers, in a new segment. The other
+    /// replicas have other batches at those offsets, in the same leader epoch.
+    async fn suspect_markers(&self, from: Offset) -> Option<Range<Offset>> {
+        let log = &self.log;
+        if log.completeness.provenance.get() != Provenance::RepairedWithoutMark {
+            return None;
+        }
+        let read = log.read_unconfirmed(from, log.log_end_offset(), MARKER_BYTES);
+        let bytes = read.await.ok()?.to_bytes();
+        let batches = split_batches(&bytes).map_while(Result::ok);
+        let markers = batches.take_while(|it| it.is_control());
+        let offsets = markers.map(|it| it.base_offset()..it.next_offset());
+        offsets.reduce(|first, last| first.start..last.end)
     }
 }
 
@@ -145,6 +168,14 @@ impl Task {
                 .iter()
                 .for_each(|it| withheld.extend(it.unfit.iter()));
         }
+        if partition.leader == Some(own) {
+            // The replica that is to take over must first copy the rest of this log.
+            let holders = sources.iter().filter(|it| it.can_take_over());
+            let end = holders
+                .map(|it| it.state.end_offset.unwrap_or(Offset::MAX))
+                .max();
+            withheld.clamp(Offset::ZERO..end.unwrap_or(Offset::MAX));
+        }
         if awaits_answers {
             let before = backfill.log.completeness.withheld.borrow();
             withheld.extend(
@@ -158,7 +189,20 @@ impl Task {
             Decision::Serve => Phase::Asking,
             _ => Phase::Waiting,
         });
-        backfill.log.completeness.withheld.replace(withheld);
+        let completeness = &backfill.log.completeness;
+        if is_leader_unsettled(&partition, &sources) {
+            // This replica may be elected next.
+            withheld.extend(
+                completeness
+                    .suspect_start
+                    .get()
+                    .map(|start| Offset::ZERO..start),
+            );
+        }
+        completeness.withheld.replace(withheld);
+        if let Some((leader, _)) = shard.replicas.led(id) {
+            leader.withheld_offsets_changed();
+        }
         match decision {
             Decision::Serve | Decision::Wait if !leader_answered && !wanted.is_empty() => {}
             Decision::Serve | Decision::Wait => backfill.is_paused.set(false),
@@ -189,7 +233,7 @@ impl Task {
         let confirms_start = |it: &Source| {
             it.state.accounts_for_start == Some(true) || partition.leader == Some(it.route.broker)
         };
-        if are_all || intact().any(confirms_start) {
+        if !is_leader_unsettled(partition, sources) && (are_all || intact().any(confirms_start)) {
             backfill.log.completeness.suspect_start.take();
         }
         if are_all {
@@ -222,7 +266,11 @@ impl Task {
             if !leads && partition.leader != Some(source.route.broker) {
                 source.state.accounts_for_start = None;
             }
-            if backfill.fetch_all(shard, &mut source).await {
+            // The metadata names a restarted leader until it registers. It may have lost the end of
+            // its log, so no replica may leave the ELR on its account.
+            let is_deposed =
+                source.state.is_follower && partition.leader == Some(source.route.broker);
+            if backfill.fetch_all(shard, &mut source).await && !is_deposed {
                 sources.push(source);
             }
         }
@@ -308,4 +356,10 @@ impl Task {
             self.reported = message;
         }
     }
+}
+
+/// Such a leader confirms no start, because it may have lost the same segments.
+fn is_leader_unsettled(partition: &PartitionImage, sources: &[Source]) -> bool {
+    let leads = |it: &&Source| partition.leader == Some(it.route.broker);
+    (sources.iter().find(leads)).is_some_and(|it| it.state.phase != Phase::Settled)
 }
