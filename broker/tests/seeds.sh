@@ -9,6 +9,7 @@
 # - `cluster_simulation::scenarios`: scripted failures, many known from other systems
 # - `cluster_simulation::every_seed`: determinism
 # - `one_bad_disk`, `what_several_bad`, `bit_rot`: silent corruption and its repair
+# - `in_sync_replicas_hold`: logs that were repaired offline, and topics that are created again
 # - `nothing_stands_still`: progress and memory use under a lasting fault
 # - `a_half_dead_broker`: slow or partly reachable brokers
 # - `a_stalled_consumer`: logs that change while a response is sent

@@ -26,6 +26,7 @@ use arguments::LogCommand;
 use crate::args::Format;
 
 pub(crate) use place::NotALog;
+pub use repair::accept_loss;
 
 pub fn run(command: &LogCommand, format: Format) -> anyhow::Result<ExitCode> {
     match command {

@@ -19,6 +19,7 @@ use super::clients::inspector::healthy_image;
 use super::clients::{self, admin, moves};
 use super::cluster::Cluster;
 use super::disk_corruption::{BadDisk, CorruptionScope};
+use super::faults;
 use super::model::ExitKind;
 use super::plan::Node;
 use super::random::{any, draw, once_in, pause, pick, shuffled};
@@ -170,13 +171,7 @@ async fn take_down(cluster: &Rc<Cluster>, nodes: &[Node]) {
         if exit_kind != ExitKind::Stop {
             return cluster.end(node, exit_kind);
         }
-        cluster.ask_to_stop(node);
-        let stopping = async {
-            while cluster.is_running(node) {
-                cluster.close_idle_connections(node);
-                pause(1..5).await;
-            }
-        };
+        let stopping = faults::stop(cluster, node);
         if timeout(STOP_TIMEOUT, stopping).await.is_err() {
             cluster.end(node, ExitKind::Kill);
         }

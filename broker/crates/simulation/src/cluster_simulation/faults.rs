@@ -159,7 +159,17 @@ async fn crash_ahead_of_the_followers(cluster: &Rc<Cluster>, node: Node) {
     cluster.start(node);
 }
 
-async fn take_down(cluster: &Rc<Cluster>, nodes: &[Node], exit_kind: ExitKind) {
+/// Stops the node cleanly, and takes it out of service so that it stays down.
+pub(super) async fn stop(cluster: &Cluster, node: Node) {
+    cluster.servers[node].is_in_service.set(false);
+    cluster.ask_to_stop(node);
+    while cluster.is_running(node) {
+        cluster.close_idle_connections(node);
+        pause(1..5).await;
+    }
+}
+
+pub(super) async fn take_down(cluster: &Rc<Cluster>, nodes: &[Node], exit_kind: ExitKind) {
     nodes.iter().for_each(|node| cluster.end(*node, exit_kind));
     for node in nodes {
         pause(1..pick(&[20, 300, 1_500]) / nodes.len() as u64).await;

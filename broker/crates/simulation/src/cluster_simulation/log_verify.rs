@@ -1,9 +1,10 @@
-//! Runs `corelog log verify` on copies of the simulated disks. The command reads real files, and its
-//! crate depends on the broker's, so it runs only if `CORELOG_TEST_VERIFY` names the program.
+//! Runs `corelog log verify` on copies of the simulated disks. The command reads real files, and
+//! runs only if `CORELOG_TEST_VERIFY` names the program.
 
-use std::path::Path;
 use std::process::Command;
-use std::{env, fs, process, thread};
+use std::{env, fs};
+
+use tempfile::TempDir;
 
 use super::cluster::Cluster;
 use super::plan::{Node, id_of};
@@ -13,13 +14,14 @@ pub(super) fn check_disks(cluster: &Cluster) {
     let Some(program) = env::var_os("CORELOG_TEST_VERIFY") else {
         return;
     };
-    let name = format!("corelog-{}-{:?}", process::id(), thread::current().id());
-    let dir = env::temp_dir().join(name);
     for node in cluster.nodes() {
-        copy_disk(cluster, node, &dir);
+        let copy = copy_disk(cluster, node);
         let mut verify = Command::new(&program);
-        let output = verify.args(["log", "verify"]).arg(&dir).output().unwrap();
-        fs::remove_dir_all(&dir).unwrap();
+        let output = verify
+            .args(["log", "verify"])
+            .arg(copy.path())
+            .output()
+            .unwrap();
         if !output.status.success() {
             let report = [output.stdout, output.stderr].concat();
             let (broker, report) = (id_of(node), String::from_utf8_lossy(&report));
@@ -29,10 +31,14 @@ pub(super) fn check_disks(cluster: &Cluster) {
     }
 }
 
-fn copy_disk(cluster: &Cluster, node: Node, dir: &Path) {
+/// Copies the node's files to a real data directory.
+pub(super) fn copy_disk(cluster: &Cluster, node: Node) -> TempDir {
+    let dir = TempDir::new().unwrap();
     let disk = cluster.machine(node).disk();
-    for (file, _) in disk.files() {
-        let copy = dir.join(&file);
+    let files = disk.files().into_iter().map(|(file, _)| file);
+    // The reserve is large, and holds no data.
+    for file in files.filter(|it| !it.to_string_lossy().starts_with(".reserve-")) {
+        let copy = dir.path().join(&file);
         fs::create_dir_all(copy.parent().unwrap()).unwrap();
         fs::write(copy, disk.contents(&file).unwrap()).unwrap();
     }
@@ -43,5 +49,6 @@ fn copy_disk(cluster: &Cluster, node: Node, dir: &Path) {
         "version=1\ncorelog.format.version=2\nnode.id={id}\ndirectory.id={directory}\ncluster.id={}\n",
         image.cluster_id
     );
-    fs::write(dir.join("meta.properties"), properties).unwrap();
+    fs::write(dir.path().join("meta.properties"), properties).unwrap();
+    dir
 }

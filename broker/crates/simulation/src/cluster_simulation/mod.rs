@@ -18,6 +18,7 @@
 //! In [`stalled_consumers`] a log changes while responses from it are half sent.
 //! In [`share_groups`] the members of a share group empty a queue.
 //! In [`mirrors`] two copiers append another cluster's batches.
+//! In [`complete_replicas`] logs are repaired offline, and topics are deleted and created again.
 //!
 //! A failure prints the timeline of injected faults. `RUST_LOG=info` adds the brokers' logs.
 
@@ -28,6 +29,8 @@ mod bit_rot;
 mod bucket;
 mod clients;
 mod cluster;
+mod comparison;
+mod complete_replicas;
 mod consumers;
 mod disk_corruption;
 mod event_log;

@@ -242,6 +242,17 @@ impl Plan {
         }
     }
 
+    /// For [`super::complete_replicas`]. Most runs have no scrub, which could hide a fault.
+    pub(super) fn complete_replicas(needs_scrub: bool) -> Self {
+        Self {
+            shard_counts: &[1, 1, 1, 2, 2, 3],
+            has_secret: true,
+            scrubs_promptly: needs_scrub || once_in(4),
+            detects_outliers: false,
+            ..Self::bit_rot()
+        }
+    }
+
     /// Only the scrub causes a snapshot of the metadata.
     pub(super) fn metadata_rot() -> Self {
         Self {

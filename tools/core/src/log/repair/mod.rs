@@ -58,6 +58,45 @@ pub(super) struct Unrepaired {
 }
 
 pub(super) fn run(arguments: &RepairArguments, format: Format) -> anyhow::Result<ExitCode> {
+    let (root, report) = repair(arguments)?;
+    output::print(format, &report, |out| {
+        for step in &report.steps {
+            let verb = if report.applied { "done" } else { "would" };
+            writeln!(out, "{verb:5} {}: {}", step.file.display(), step.what)?;
+        }
+        for left in &report.left {
+            writeln!(out, "left  {}: {}", left.file.display(), left.why)?;
+        }
+        match (report.steps.len(), report.left.len()) {
+            (0, 0) => writeln!(out, "Nothing is to be mended."),
+            (0, _) => writeln!(out, "Nothing was changed."),
+            (_, _) if report.applied => writeln!(
+                out,
+                "What was taken out is in {}.",
+                root.join("quarantine").display()
+            ),
+            (_, _) => writeln!(out, "Nothing was changed: --apply does it."),
+        }
+    })?;
+    let is_repaired = report.left.is_empty() && (report.applied || report.steps.is_empty());
+    Ok(ExitCode::from(u8::from(!is_repaired)))
+}
+
+/// `log repair --accept --apply` without its output, for the simulated cluster.
+#[doc(hidden)]
+pub fn accept_loss(data_dir: &Path, partition: &str) -> anyhow::Result<()> {
+    let (_, report) = repair(&RepairArguments {
+        path: data_dir.to_owned(),
+        partition: vec![partition.to_owned()],
+        accept: true,
+        apply: true,
+    })?;
+    anyhow::ensure!(report.left.is_empty(), "{:?}", report.left);
+    Ok(())
+}
+
+/// Also returns the data directory.
+fn repair(arguments: &RepairArguments) -> anyhow::Result<(PathBuf, Report)> {
     let (root, journal, mut directories) = match LogPath::find(&arguments.path)? {
         LogPath::Data(data) => (data.root, data.journal, data.partitions),
         LogPath::Partition(folder) => match root_of(&folder.path) {
@@ -118,27 +157,7 @@ pub(super) fn run(arguments: &RepairArguments, format: Format) -> anyhow::Result
         };
         repair.run()?;
     }
-    output::print(format, &report, |out| {
-        for step in &report.steps {
-            let verb = if report.applied { "done" } else { "would" };
-            writeln!(out, "{verb:5} {}: {}", step.file.display(), step.what)?;
-        }
-        for left in &report.left {
-            writeln!(out, "left  {}: {}", left.file.display(), left.why)?;
-        }
-        match (report.steps.len(), report.left.len()) {
-            (0, 0) => writeln!(out, "Nothing is to be mended."),
-            (0, _) => writeln!(out, "Nothing was changed."),
-            (_, _) if report.applied => writeln!(
-                out,
-                "What was taken out is in {}.",
-                root.join("quarantine").display()
-            ),
-            (_, _) => writeln!(out, "Nothing was changed: --apply does it."),
-        }
-    })?;
-    let is_repaired = report.left.is_empty() && (report.applied || report.steps.is_empty());
-    Ok(ExitCode::from(u8::from(!is_repaired)))
+    Ok((root, report))
 }
 
 /// The partitions of `__transaction_state` in a data directory.

@@ -106,7 +106,7 @@ impl Client {
         }
     }
 
-    pub(super) fn in_every_rack(cluster: &Rc<Cluster>) -> Self {
+    pub(crate) fn in_every_rack(cluster: &Rc<Cluster>) -> Self {
         Self {
             is_in_every_rack: true,
             ..Self::new(cluster)

@@ -1,6 +1,7 @@
 //! A consumer's view of a partition: the fetched records and the outcomes of their transactions.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use corelog_protocol::record::{EndMarker, split_batches};
 use corelog_protocol::{Offset, ProducerId, TransactionOutcome};
@@ -30,19 +31,19 @@ impl Log {
         !self.open.is_empty()
     }
 
-    /// Appends the batches of a fetch at `end`. Offset gaps are allowed only in compacted topics.
+    /// Appends the batches of a fetch at `end`. Offset gaps are allowed only where `may_skip` says so.
     pub(super) fn take(
         &mut self,
         partition_id: PartitionId,
         batches: &[u8],
-        is_compacted: bool,
+        may_skip: &dyn Fn(Range<Offset>) -> bool,
     ) -> Result<(), String> {
         let mut scratch = Vec::new();
         for batch in split_batches(batches) {
             let batch = batch.and_then(|it| it.verify_crc().map(|()| it));
             let batch = batch.map_err(|error| format!("a damaged batch is served: {error}"))?;
             let (offsets, end) = (batch.base_offset()..batch.next_offset(), self.end);
-            if offsets.end <= end || offsets.start > end && !is_compacted {
+            if offsets.end <= end || offsets.start > end && !may_skip(end..offsets.start) {
                 return Err(format!("offsets {offsets:?} are served behind {end}"));
             }
             self.end = offsets.end;

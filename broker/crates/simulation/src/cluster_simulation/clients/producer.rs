@@ -63,7 +63,7 @@ pub(super) async fn run_plain(mut client: Client) {
     }
 }
 
-pub(super) async fn run_idempotent(mut client: Client) {
+pub(crate) async fn run_idempotent(mut client: Client) {
     loop {
         let mut sequences = new_producer(&mut client).await;
         loop {

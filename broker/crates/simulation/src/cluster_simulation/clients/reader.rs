@@ -22,7 +22,7 @@ use super::admin::LASTING;
 use super::client::{Client, TIMEOUT_MS, Target};
 use super::log::Log;
 
-pub(super) async fn run(mut client: Client) {
+pub(crate) async fn run(mut client: Client) {
     let mut positions: BTreeMap<PartitionId, Offset> = BTreeMap::new();
     loop {
         let partition_id = client.any_partition("").await;
@@ -73,9 +73,9 @@ pub(super) async fn fetch(
         return None;
     }
     let known = log.records.len();
-    let is_compacted = cluster.model().partitions.is_compacted(partition_id);
+    let may_skip = |offsets| cluster.model().may_skip(partition_id, offsets);
     let (taken, broker) = (
-        log.take(partition_id, &response.payload, is_compacted),
+        log.take(partition_id, &response.payload, &may_skip),
         id_of(response.by.node),
     );
     cluster.verify(|model| {
@@ -134,7 +134,7 @@ pub(crate) async fn fetch_oldest(
 pub(crate) fn check_delivery(cluster: &Cluster, delivery: &Delivery<'_>) {
     let (partition_id, by) = (delivery.data.partition_id, delivery.by);
     let mut log = Log::from(delivery.fetch_offset);
-    cluster.check(log.take(partition_id, &delivery.data.batches, false));
+    cluster.check(log.take(partition_id, &delivery.data.batches, &|_| false));
     let durability = cluster.model().partitions.weakest_durability(partition_id);
     // Kafka's response does not have it.
     let epoch = cluster.leader_offsets().epoch(by.node, partition_id);

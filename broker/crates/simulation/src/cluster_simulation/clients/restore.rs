@@ -1,5 +1,5 @@
-//! The steps of `corelog remote restore --all`, and a reader of what it brings back. The model knows
-//! nothing of the new cluster, so the caller compares.
+//! The steps of `corelog remote restore --all`, and a reader of what it brings back. The new cluster's
+//! model knows nothing of those records, so the caller compares.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -109,7 +109,7 @@ pub(crate) async fn read(
         let call = (Target::Leader(partition_id), &request, &[][..]);
         let response = client.call(UNLIMITED_TRIES, call, error_of).await.unwrap();
         match error_of(&response.message) {
-            ErrorCode::None => log.take(partition_id, &response.payload, false)?,
+            ErrorCode::None => log.take(partition_id, &response.payload, &|_| false)?,
             error => {
                 return Err(format!(
                     "a restored partition gives {error:?} at {}",

@@ -39,7 +39,7 @@ pub(super) fn possible_errors(client: &Client) -> &'static [ErrorCode] {
     }
 }
 
-pub(super) async fn run(mut client: Client) {
+pub(crate) async fn run(mut client: Client) {
     let (topic, _) = client.any_partition(LASTING).await;
     loop {
         let mut producer = take_over(&mut client).await;

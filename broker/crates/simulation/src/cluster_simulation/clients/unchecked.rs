@@ -77,7 +77,9 @@ pub(crate) async fn fetch(
             &[ErrorCode::OffsetOutOfRange],
         )
     {
-        client.cluster.check(log.take(id, &response.payload, false));
+        client
+            .cluster
+            .check(log.take(id, &response.payload, &|_| false));
     }
     log.records
 }
@@ -89,7 +91,7 @@ pub(crate) fn decode(
     batches: &[u8],
 ) -> Result<Vec<FetchedRecord>, String> {
     let mut log = Log::from(base);
-    log.take(id, batches, false)?;
+    log.take(id, batches, &|_| false)?;
     Ok(log.records)
 }
 

@@ -50,8 +50,7 @@ impl Model {
     ) -> Result<(), String> {
         let partition = &self.partitions.0[&partition_id];
         ensure!(
-            start <= partition.deletable_below
-                || partition.is_compacted
+            self.may_skip(partition_id, partition.deletable_below..start)
                 || !partition.is_lossless(),
             "a reader skips records: {} begins at {start}, and was deleted below {} at most",
             partition.name,

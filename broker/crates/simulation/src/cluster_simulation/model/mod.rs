@@ -14,6 +14,7 @@ mod metadata;
 mod partitions;
 mod process_runs;
 mod records;
+mod repairs;
 mod replicas;
 mod transactions;
 
@@ -35,7 +36,7 @@ pub(super) use commands::Change;
 pub(super) use leaders::RequestContext;
 pub(super) use process_runs::{ExitKind, ProcessRun};
 pub(super) use records::{
-    FetchedRecord, Observation, ObservationKind, TransactionStatus, Value, key_of,
+    FetchedRecord, KEYS, Observation, ObservationKind, TransactionStatus, Value, key_of,
 };
 pub(super) use transactions::Transaction;
 

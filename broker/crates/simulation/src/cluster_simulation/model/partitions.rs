@@ -7,6 +7,7 @@ use corelog_protocol::{BrokerId, Durability, LeaderEpoch, Offset};
 
 use super::super::plan::{Node, node_of};
 use super::history::{Cause, History};
+use super::repairs::Repairs;
 use super::{Model, PartitionId, ensure};
 
 #[derive(Default)]
@@ -16,6 +17,7 @@ pub(crate) struct Partitions(pub(super) BTreeMap<PartitionId, Partition>);
 pub(super) struct Partition {
     pub(super) name: String,
     pub(super) history: History,
+    pub(super) repairs: Repairs,
     /// Every node that was ever a replica.
     hosts: BTreeSet<Node>,
     /// Whether it ever had a single replica.
@@ -31,6 +33,8 @@ pub(super) struct Partition {
     pub(super) is_mirror: bool,
     /// What the newest image records of a tiered partition.
     pub(super) remote: Option<RemoteRange>,
+    /// The records below this offset came from a restore, so only the store has ever had them.
+    pub(super) restored_end: Offset,
     /// An unclean election was allowed, or asked for.
     may_be_unclean: bool,
     /// The leader epochs in which it was recovering, each with the epoch in which that began.
@@ -155,9 +159,14 @@ impl Model {
                             name: topic.partition_dir_name(index),
                             ..Partition::default()
                         });
+                let range = image.remote.range(topic.id, index);
+                if let Some(restored) = range.filter(|_| partition.hosts.is_empty()) {
+                    partition.history.committed.end = restored.end;
+                    partition.restored_end = restored.end;
+                }
                 partition.learn(topic, state);
                 // Images may be observed out of order.
-                let ranges = [partition.remote, image.remote.range(topic.id, index)].into_iter();
+                let ranges = [partition.remote, range].into_iter();
                 partition.remote = ranges.flatten().max_by_key(|it| (it.end, it.start));
                 let expires = topic
                     .config

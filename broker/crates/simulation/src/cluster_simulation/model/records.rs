@@ -14,7 +14,7 @@ use super::{Model, PartitionId, ProcessRun, Transaction, ensure};
 pub(crate) type Value = usize;
 
 /// A record's key is its value modulo this.
-const KEYS: usize = 7;
+pub(crate) const KEYS: usize = 7;
 
 pub(crate) fn key_of(value: Value) -> u8 {
     (value % KEYS) as u8
@@ -201,6 +201,8 @@ impl Model {
             || observation.offset < partition.deletable_below
         {
             Some("records deleted")
+        } else if partition.repairs.given_up.contains(&observation.offset) {
+            Some("records given up")
         } else if self
             .bad_disks
             .is_unreadable(partition_id, observation.offset)

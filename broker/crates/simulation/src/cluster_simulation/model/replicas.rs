@@ -4,6 +4,7 @@
 //!   topic's durability.
 //! - A follower's high watermark covers only committed records.
 //! - An offset and a leader epoch identify the same batch on all replicas.
+//! - A log's start moves only [for a reason](super::repairs).
 
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
@@ -21,8 +22,10 @@ use super::{Model, PartitionId, ensure, true_time};
 #[derive(Default)]
 pub(crate) struct Replicas {
     logs: BTreeMap<(PartitionId, Node), Weak<PartitionLog>>,
-    /// The CRC of every batch ever appended, by partition directory.
-    batches: BTreeMap<String, BTreeMap<(Offset, Option<LeaderEpoch>), u32>>,
+    /// The partition that each node has last opened in a directory, since topics may share a name.
+    directories: BTreeMap<(Node, String), PartitionId>,
+    /// The CRC of every batch ever appended.
+    batches: BTreeMap<(PartitionId, Offset, Option<LeaderEpoch>), u32>,
 }
 
 impl Replicas {
@@ -44,7 +47,7 @@ fn log_range_of(log: &PartitionLog, partition: &Partition, durability: Durabilit
     let mut range = LogRange {
         start: log.log_start_offset().max(remote_start),
         end: log.end_offset_at(durability),
-        epochs: match partition.is_compacted {
+        epochs: match partition.is_compacted || partition.repairs.has_rebuilt_epochs {
             true => Vec::new(),
             false => log.with_epochs(<[_]>::to_vec),
         },
@@ -67,11 +70,11 @@ impl Model {
 
     pub(super) fn appended(&mut self, node: Node, batch: &ObservedBatch) -> Result<(), String> {
         let (offset, epoch, folder) = (batch.base_offset, batch.leader_epoch, &batch.folder);
-        let known = self.replicas.batches.entry(folder.clone()).or_default();
-        let first = *known.entry((offset, epoch)).or_insert(batch.crc);
-        let is_compacted = |it: &Partition| it.is_compacted && it.name == *folder;
+        let id = self.replicas.directories[&(node, folder.clone())];
+        let known = self.replicas.batches.entry((id, offset, epoch));
+        let first = *known.or_insert(batch.crc);
         ensure!(
-            first == batch.crc || self.partitions.0.values().any(is_compacted),
+            first == batch.crc || self.partitions.is_compacted(id),
             "broker {} appends another batch to {folder} than offset {offset} had in epoch {epoch:?}",
             id_of(node)
         );
@@ -88,9 +91,11 @@ impl Model {
         reported_start: Option<Offset>,
     ) -> Result<(), String> {
         let partition_id = (log.id().topic_id, log.id().partition);
-        self.replicas
-            .logs
-            .insert((partition_id, node), Rc::downgrade(log));
+        let known = (self.replicas.logs).insert((partition_id, node), Rc::downgrade(log));
+        if known.is_none() {
+            let directory = (node, self.name_of(partition_id).to_owned());
+            self.replicas.directories.insert(directory, partition_id);
+        }
         self.partitions
             .has_grown_to(partition_id, log.log_end_offset());
         self.check_local_start(partition_id, node, log)?;
@@ -128,7 +133,10 @@ impl Model {
             id_of(node),
             partition.name
         );
-        Ok(())
+        match partition.repairs.incomplete.contains(&node) {
+            true => Ok(()),
+            false => self.check_start(partition_id, node, start),
+        }
     }
 
     /// Checks a leader, and returns whether its exposed offsets advanced.
@@ -281,11 +289,13 @@ impl Model {
             || is_before_loss_point
             // Checked once it leads: until then it may be unaware of the corruption.
             || self.bad_disks.is_corrupted(node)
+            || partition.repairs.incomplete.contains(&node)
             || self.may_lose_unmarked(partition)
         {
             return Ok(());
         }
-        let held = log_range_of(&log, partition, durability);
+        let mut held = log_range_of(&log, partition, durability);
+        held.end = held.end.max(partition.restored_end);
         partition.history.check_holds(&held, epoch).map_err(|why| {
             let name = &partition.name;
             format!("broker {broker} may lead {name} next, and {why}\n{state:?}")

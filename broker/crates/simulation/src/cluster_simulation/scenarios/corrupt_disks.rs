@@ -14,6 +14,7 @@ use corelog_runtime::timeout;
 use super::super::clients::client::UNLIMITED_TRIES;
 use super::super::clients::{admin, inspector, moves};
 use super::super::cluster::Cluster;
+use super::super::comparison::compare_replicas;
 use super::super::disk_corruption::{BadDisk, CorruptionScope};
 use super::super::plan::{Node, id_of};
 use super::super::random::pause;
@@ -74,8 +75,7 @@ pub(super) async fn segments_are_lost(cluster: &Rc<Cluster>) {
         fixture.start(leader).await;
         fixture.until_in_sync(&all).await;
         let waits_for = RefCell::default();
-        let compared =
-            inspector::compare_replicas(cluster, fixture.partition_id, DIRECTORY, &waits_for);
+        let compared = compare_replicas(cluster, fixture.partition_id, &waits_for);
         let compared = timeout(Duration::from_secs(3), compared).await;
         let compared = compared.unwrap_or_else(|_| Err(waits_for.take()));
         cluster.check(compared.map_err(|why| format!("an incomplete replica is in sync: {why}")));

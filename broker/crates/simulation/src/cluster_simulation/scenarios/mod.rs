@@ -80,7 +80,7 @@ scenarios! {
     outliers::a_slow_disk_is_in_the_isr_only_when_needed, progress:
         corelog_controller::OutliersIgnored => "in vain for the demotion";
     clocks::a_clock_is_a_month_ahead, prompt_expiry:
-        corelog_controller::SystemClockTrusted => "a commit is lost";
+        corelog_controller::SystemClockTrusted => "starts late without a reason";
     clocks::a_clock_is_a_month_behind, prompt_expiry:
         corelog_controller::SystemClockTrusted => "a produce";
     in_sync::the_last_replica_loses_power, dedicated_controllers:

@@ -19,6 +19,7 @@ use futures_util::future::select;
 use super::super::clients::client::Client;
 use super::super::clients::{admin, inspector, producer, restore};
 use super::super::cluster::Cluster;
+use super::super::comparison::compare_replicas;
 use super::super::model::{ExitKind, FetchedRecord, PartitionId, ensure};
 use super::super::plan::Plan;
 use super::super::random::{once_in, pause};
@@ -54,6 +55,8 @@ pub(super) async fn check(cluster: &Rc<Cluster>) {
     new.store
         .get_or_init(|| cluster.store.get().unwrap().share());
     cluster.note("a new cluster starts");
+    let observed = Rc::clone(&new);
+    let _watching = observer::watch(move |event| unmetered(|| observed.observe(event)));
     new.nodes().for_each(|node| new.start(node));
     let restored = async {
         let checked = within(
@@ -258,6 +261,10 @@ async fn check_restore(old: &Cluster, new: &Rc<Cluster>, before: &Before) -> Res
             "group {group} is restored at {found:?}, not {expected}"
         );
         old.model().count("groups restored");
+    }
+    for (id, _) in restored.into_values() {
+        while !producer::produce(&mut client, id, None, None).await {}
+        compare_replicas(new, id, &RefCell::default()).await?;
     }
     Ok(())
 }

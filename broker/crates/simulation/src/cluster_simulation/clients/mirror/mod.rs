@@ -14,6 +14,7 @@ use corelog_protocol::{LeaderEpoch, TopicId};
 use corelog_runtime::{Task, spawn};
 
 use super::super::cluster::Cluster;
+use super::super::comparison::compare_replicas;
 use super::super::model::PartitionId;
 use super::super::random::{pause, pick};
 use super::client::Client;
@@ -80,7 +81,7 @@ impl Mirrors {
                 "{name} cannot be written or read after its promotion"
             ));
             users::check_promoted(self, client, id).await;
-            cluster.check(inspector::compare_replicas(cluster, id, &name, waits_for).await);
+            cluster.check(compare_replicas(cluster, id, waits_for).await);
         }
         waits_for.replace("the group has no coordinator".to_owned());
         while !users::check_group(self, client).await {}
