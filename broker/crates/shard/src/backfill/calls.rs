@@ -39,6 +39,8 @@ pub(crate) struct ReplicaState {
     /// It does not lead, whatever the caller's metadata says.
     pub(super) is_follower: bool,
     pub(super) is_compacted: bool,
+    /// A gap in its log may be a loss that it has no list of.
+    pub(super) has_suspect_gaps: bool,
     pub(super) end_offset: Option<Offset>,
     /// It is known to lack no record between its start and its end.
     pub(super) is_complete: bool,
@@ -87,6 +89,8 @@ impl ShardState {
             phase: backfill
                 .as_ref()
                 .map_or(Phase::Settled, |it| it.phase.get()),
+            has_suspect_gaps: (backfill.as_ref())
+                .is_some_and(|it| !it.suspect_gaps.borrow().is_empty()),
             is_complete: !may_have_unknown_gaps && backfill.is_none_or(|it| it.wanted().is_empty()),
             lost,
             is_damaged: log.is_corrupt() || self.replicas.damaged().contains(id),
@@ -168,7 +172,7 @@ mod tests {
             assert_round_trip::<ReplicaState>(&json!({
                 "phase": phase, "lost": lost, "is_damaged": true, "is_compacted": false,
                 "is_complete": true, "accounts_for_start": false, "is_follower": true,
-                "end_offset": 8,
+                "end_offset": 8, "has_suspect_gaps": false,
             }));
         }
     }

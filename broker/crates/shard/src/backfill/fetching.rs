@@ -127,7 +127,7 @@ impl Backfill {
                 break;
             };
             from = read.next_offset.min(offsets.end);
-            let held = self.offsets_in(&read, from);
+            let held = self.offsets_in(source, &read, from);
             if held.is_empty() {
                 continue;
             }
@@ -145,12 +145,12 @@ impl Backfill {
     }
 
     /// The offsets below `end` of which the source has lost nothing.
-    fn offsets_in(&self, read: &RepairBatches, end: Offset) -> OffsetRanges {
+    fn offsets_in(&self, source: &Source, read: &RepairBatches, end: Offset) -> OffsetRanges {
         let mut offsets = OffsetRanges::default();
         let batches = split_batches(&read.batches).map_while(Result::ok);
         offsets.extend(batches.map(|it| it.base_offset()..it.next_offset()));
         // Only a read of an open log's committed batches has `aborted`.
-        if self.log.may_be_compacted() && read.aborted.is_some() {
+        if self.log.may_be_compacted() && read.aborted.is_some() && !source.state.has_suspect_gaps {
             offsets.insert(read.from..end);
         }
         offsets

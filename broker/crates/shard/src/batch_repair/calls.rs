@@ -126,7 +126,8 @@ impl ShardState {
         if call.is_check && !self.backfills.is_settled(call.partition) {
             return Err("this replica lacks records, so it cannot replace another".to_owned());
         }
-        let is_committed = !call.is_check && call.from < log.high_watermark();
+        let from = call.from.max(log.log_start_offset());
+        let is_committed = !call.is_check && from < log.high_watermark();
         let end = match is_committed {
             true => log.high_watermark(),
             false => log.log_end_offset(),
