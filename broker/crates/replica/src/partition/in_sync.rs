@@ -42,6 +42,8 @@ pub(super) struct IsrTracker {
     proposed: Option<IsrChange>,
     /// The log start offset requested of the followers.
     log_start: Option<Offset>,
+    /// Another replica may have records below the log start offset that nobody has deleted.
+    pub(super) is_start_in_doubt: bool,
     /// Corruption that was found in the leader's memory. Taken by the next ISR check.
     pub(super) damage: Option<String>,
 }

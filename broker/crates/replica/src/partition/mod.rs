@@ -606,8 +606,10 @@ impl PartitionInner {
     fn advance_with(&self, completions: &mut PartitionCompletions) {
         let mut replica = self.replica.borrow_mut();
         let marks = log_offsets(&self.log, replica.durability());
-        if replica.settled_start() < marks.log_start_offset {
-            replica.is_start_in_doubt = self.is_start_in_doubt();
+        if replica.settled_start() < marks.log_start_offset
+            && let Some(in_sync) = replica.isr_mut()
+        {
+            in_sync.is_start_in_doubt = self.is_start_in_doubt();
         }
         replica.advance(marks, completions);
         let high_watermark = replica.offsets().high_watermark;

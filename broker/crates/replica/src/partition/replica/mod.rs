@@ -102,8 +102,6 @@ pub(crate) struct Replica<P> {
     /// The last append that was, or may have been, transactional.
     last_transactional: Option<Produced>,
     rules: LogValidator,
-    /// Another replica may have records below the log start offset that nobody has deleted.
-    pub(crate) is_start_in_doubt: bool,
 }
 
 /// The topic settings that a replica uses.
@@ -164,7 +162,6 @@ impl<P> Replica<P> {
             log_start_offset: log.log_start_offset,
             remote: None,
             settled_start: Offset::ZERO,
-            is_start_in_doubt: false,
             log_end_offset: log.log_end_offset,
             high_watermark: high_watermark.min(log.durable_end_offset),
             last_stable_offset: log.log_start_offset,

@@ -70,7 +70,7 @@ impl<P> Replica<P> {
     pub(super) fn settle_start_by_followers(&mut self) {
         let lowest = match self.isr_tracker() {
             _ if self.is_single_replica => self.log_start_offset,
-            _ if self.is_start_in_doubt => return,
+            Some(in_sync) if in_sync.is_start_in_doubt => return,
             Some(in_sync) => in_sync.lowest_log_start().min(self.log_start_offset),
             None => return,
         };
