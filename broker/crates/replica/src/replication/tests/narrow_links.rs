@@ -72,23 +72,25 @@ fn without_producers_a_copy_takes_the_whole_link() {
     });
 }
 
-/// Scenario: a burst has left 3.5 MB on the in-sync stream. The frame that is being sent ends within
-/// 4 s, and a further replica batch would take 2.5 s.
+/// Scenario: a burst has left 3.5 MB on the in-sync stream. The frame that is being sent has less
+/// than 2 MiB, so it ends within 5.3 s. A further replica batch would take 2.5 s.
 #[test]
 fn a_record_waits_for_only_one_frame_of_another_partition() {
-    World::run(1, async |world| {
-        let (leader, follower) = start(&world, 2, &[]).await;
-        leader.machine.limit_bandwidth(Some(Bandwidth {
-            bytes_per_second: LINK_RATE / 10,
-            queue: SECOND / 20,
-        }));
-        leader.assign(Roles::WITHOUT_FOLLOWER).await;
-        follower.assign(Roles::WITHOUT_FOLLOWER).await;
-        sleep(SECOND).await;
-        leader.produce(0, Acks::Leader, 70, 50_000).await;
-        sleep(SECOND).await;
-        let waited = median(&leader, &follower, |count| count == 0).await;
-        assert!(waited < 4 * SECOND, "{waited:?}");
-        assert_ne!(follower.ends()[0], leader.ends()[0]);
-    });
+    for seed in 0..12 {
+        World::run(seed, async |world| {
+            let (leader, follower) = start(&world, 2, &[]).await;
+            leader.machine.limit_bandwidth(Some(Bandwidth {
+                bytes_per_second: LINK_RATE / 10,
+                queue: SECOND / 20,
+            }));
+            leader.assign(Roles::WITHOUT_FOLLOWER).await;
+            follower.assign(Roles::WITHOUT_FOLLOWER).await;
+            sleep(SECOND).await;
+            leader.produce(0, Acks::Leader, 70, 50_000).await;
+            sleep(SECOND).await;
+            let waited = median(&leader, &follower, |count| count == 0).await;
+            assert!(waited < SECOND * 53 / 10, "seed {seed}: {waited:?}");
+            assert_ne!(follower.ends()[0], leader.ends()[0]);
+        });
+    }
 }
