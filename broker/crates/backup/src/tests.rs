@@ -169,6 +169,24 @@ fn a_day_of_snapshots_is_kept_and_a_later_one_is_not_displaced() {
     assert_eq!(now(store.snapshot_offsets()).unwrap(), Vec::from_iter(kept));
 }
 
+/// Scenario: the metadata has gone back, and has reached the last snapshot's offset again.
+#[test]
+fn a_snapshot_of_other_uploads_is_not_replaced_at_its_own_offset() {
+    let (simulated, store, _) = filled(0);
+    now(store.write_snapshot(&snapshot())).unwrap();
+    let mut gone_back = snapshot();
+    gone_back.topics[0].ranges.insert(FIRST, offsets(0..1));
+    let written = now(store.write_snapshot(&gone_back));
+    assert!(matches!(written, Err(BackupError::LaterSnapshot(_))));
+    assert_eq!(
+        now(store.catalog(&[])).unwrap().0.snapshot,
+        Some(snapshot())
+    );
+
+    damage(&simulated, &gone_back.key());
+    now(store.write_snapshot(&gone_back)).unwrap();
+}
+
 #[test]
 fn a_deleted_topic_is_described_by_the_last_intact_snapshot_that_has_it() {
     let (simulated, store, _) = filled(0);

@@ -126,7 +126,7 @@ impl ClusterStore {
             Some(&last) if last > offset => {
                 return Err(BackupError::LaterSnapshot(self.cluster.snapshot(last)));
             }
-            Some(&last) if last == offset => {}
+            Some(&last) if last == offset => self.check_same_uploads(offset, &encoded).await?,
             _ => offsets.push(offset),
         }
         self.store
@@ -135,6 +135,21 @@ impl ClusterStore {
         let expired = expired_snapshots(offsets, spared.min(NAMES_MAX / 2)).into_iter();
         let keys = Vec::from_iter(expired.map(|it| self.cluster.snapshot(it)));
         Ok(self.store.delete(&keys).await?)
+    }
+
+    /// Metadata that has gone back reaches the offset of the last snapshot again. That snapshot may
+    /// be all that keeps the leaders from replacing later records, so it must stay.
+    async fn check_same_uploads(&self, offset: u64, encoded: &[u8]) -> Result<(), BackupError> {
+        let key = self.cluster.snapshot(offset);
+        let stored = self
+            .previous_snapshot(&mut vec![offset], &mut Vec::new())
+            .await?;
+        let uploads = |it: ClusterSnapshot| it.topics.into_iter().map(|it| (it.log_id, it.ranges));
+        let both = stored.zip(ClusterSnapshot::parse(encoded, &key).ok());
+        match both.is_none_or(|(stored, own)| uploads(stored).eq(uploads(own))) {
+            true => Ok(()),
+            false => Err(BackupError::LaterSnapshot(key)),
+        }
     }
 
     pub async fn write_receipt(&self, receipt: &RestoreReceipt) -> Result<(), BackupError> {

@@ -66,7 +66,9 @@ impl Leader {
             let _turn = self.shard.background_listings.acquire(1).await;
             let cluster = ClusterPrefix::new(&self.shard.image().cluster_id);
             let log = (LogId(self.log_id.get()), self.id.partition);
-            *forgotten_end = later_end(self.objects()?, cluster, log, recorded).await?;
+            let was_taken_over = self.shard.image().remote.lease().taken_over_epoch.is_some();
+            *forgotten_end =
+                later_end(self.objects()?, cluster, log, recorded, was_taken_over).await?;
         }
         // DeleteRecords may have moved the end meanwhile.
         Ok(*forgotten_end > Some(self.led()?.range.end))

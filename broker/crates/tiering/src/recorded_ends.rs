@@ -12,13 +12,15 @@ use crate::failure::Failure;
 /// Bytes may be damaged on their way, so a snapshot is passed over only the second time.
 const ATTEMPTS: usize = 2;
 
-/// An end beyond `recorded` that a snapshot has. It looks behind the snapshots that have `recorded`
-/// itself, because a controller that has gone back writes such ones after a while.
+/// An end beyond `recorded` that a snapshot has. It looks behind the snapshots with lower ends,
+/// because a controller that has gone back writes such ones after a while. But if the store
+/// `was_taken_over`, the operator has given up what lies behind those.
 pub(crate) async fn later_end(
     objects: &ObjectStore,
     cluster: ClusterPrefix,
     (log_id, partition): (LogId, PartitionIndex),
     recorded: Offset,
+    was_taken_over: bool,
 ) -> Result<Option<Offset>, Failure> {
     let files = ClusterStore::new(objects.clone(), cluster.clone());
     for offset in files.snapshot_offsets().await?.into_iter().rev() {
@@ -33,8 +35,9 @@ pub(crate) async fn later_end(
                 Some(topic?.ranges.get(&partition)?.end)
             };
             match beside(move || ClusterSnapshot::parse(&bytes, &key).map(end_in)).await? {
-                Ok(end) if end == Some(recorded) => break,
-                Ok(end) => return Ok(end.filter(|end| *end > recorded)),
+                Ok(end) if end > Some(recorded) => return Ok(end),
+                Ok(end) if end < Some(recorded) && was_taken_over => return Ok(None),
+                Ok(_) => break,
                 Err(_) => {}
             }
         }
@@ -78,7 +81,7 @@ mod tests {
             objects.put(&key, vec![bytes]).await.unwrap();
         }
         let (cluster, log) = (ClusterPrefix::new("own"), (LogId(1), PartitionIndex::ZERO));
-        let found = later_end(&objects, cluster, log, Offset::new(20)).await;
+        let found = later_end(&objects, cluster, log, Offset::new(20), false).await;
         found.unwrap().map(Offset::get)
     }
 
@@ -89,7 +92,7 @@ mod tests {
             assert_eq!(found_in(&[(1, 10), (1, 20)]).await, None);
             assert_eq!(found_in(&[(2, 90)]).await, None);
             assert_eq!(found_in(&[(1, 20), (1, 90)]).await, Some(90));
-            assert_eq!(found_in(&[(1, 90), (1, 20), (1, 20)]).await, Some(90));
+            assert_eq!(found_in(&[(1, 90), (1, 10), (1, 20)]).await, Some(90));
         });
     }
 }
