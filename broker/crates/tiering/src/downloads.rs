@@ -173,7 +173,7 @@ impl Leader {
                     claim.complete(download, memory);
                     return Ok(());
                 }
-                Err(error) if attempts == ATTEMPTS => return Err(self.damaged(&name, error)),
+                Err(error) if attempts == ATTEMPTS => return Err(self.damaged(&name, error).await),
                 Err(_) => {}
             }
         }
@@ -209,14 +209,25 @@ impl Leader {
                 Err(error) => {
                     attempts += 1;
                     if attempts == ATTEMPTS {
-                        return Err(self.damaged(&name, error));
+                        return Err(self.damaged(&name, error).await);
                     }
                 }
             }
         }
     }
 
-    fn damaged(&self, name: &ObjectName, error: TrailerError) -> Failure {
+    /// The sources of a merge outlast a merged object that is damaged.
+    async fn damaged(&self, name: &ObjectName, error: TrailerError) -> Failure {
+        let is_new = self.listing.damaged.borrow_mut().insert(*name);
+        let has_successor = self.has_successor(name).await;
+        if is_new {
+            // The network may be at fault, so only a sweep's check counts for later listings.
+            self.listing.damaged.borrow_mut().remove(name);
+        }
+        if matches!(has_successor, Ok(true)) {
+            self.is_swept.set(false);
+            return Failure::Replaced;
+        }
         Failure::Lost {
             cause: format!("{} cannot be read: {error}", self.key_of(name)),
             end: name.end_offset,

@@ -5,6 +5,7 @@
 //! until the next retention check after that minute.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Weak;
 use std::time::Duration;
@@ -34,8 +35,8 @@ pub(crate) struct ListState {
     late_uploads: RefCell<Vec<RemoteObject>>,
     /// See [`Resolved::is_uncertain`].
     pub(crate) is_uncertain: Cell<bool>,
-    /// A damaged object that was to replace others. The next listing prefers those.
-    pub(crate) damaged: Cell<Option<ObjectName>>,
+    /// Damaged objects, which listings pass over for as long as others have their offsets.
+    pub(crate) damaged: RefCell<BTreeSet<ObjectName>>,
     /// The first object and the size of an evicted list, which spare retention most listings.
     pub(crate) evicted: Cell<Option<(RemoteObject, u64)>>,
     /// That of the last object at the last listing.
@@ -52,7 +53,7 @@ impl ListState {
             lock: Semaphore::new(1),
             late_uploads: RefCell::default(),
             is_uncertain: Cell::default(),
-            damaged: Cell::default(),
+            damaged: RefCell::default(),
             evicted: Cell::default(),
             highest_epoch: Cell::default(),
             used_at: Cell::new(now()),
@@ -90,7 +91,7 @@ impl Leader {
         Ok(look(self.list.borrow().as_ref().expect("it was listed")))
     }
 
-    /// Whether another object has the offsets of one that was not found, as after a merge.
+    /// Whether another object has the offsets of one that is gone or damaged, as after a merge.
     pub(crate) async fn has_successor(&self, name: &ObjectName) -> Result<bool, Failure> {
         let is_replaced = |list: &ObjectList| {
             let last = list.containing(Offset::new(name.end_offset.get() - 1));
@@ -117,18 +118,10 @@ impl Leader {
         let end = store.recorded().end.max(self.uploaded_end.get());
         let listed = store.list().await?;
         let expected = store.recorded().start..end;
-        let mut objects = listed.objects.clone();
-        if let Some(damaged) = state.damaged.take() {
-            objects.retain(|it| it.name != damaged);
-            let others = ObjectList::recorded(objects.clone(), expected.clone());
-            if !others.gaps(damaged.offsets_within(&expected)).is_empty() {
-                objects.clone_from(&listed.objects);
-            }
-        }
         let Resolved {
             mut list,
             is_uncertain,
-        } = store.resolve(objects, expected.clone()).await?;
+        } = self.resolve_intact(&listed.objects, &expected).await?;
         for upload in state.late_uploads.take() {
             list.push(upload);
         }
@@ -144,6 +137,36 @@ impl Leader {
         self.list.replace(Some(list));
         self.list_changed();
         Ok((listed, expected))
+    }
+
+    /// Leaves out the damaged objects that `expected` can do without, and forgets the others.
+    async fn resolve_intact(
+        &self,
+        listed: &[RemoteObject],
+        expected: &Range<Offset>,
+    ) -> Result<Resolved, Failure> {
+        let store = self.partition_store();
+        self.listing
+            .damaged
+            .borrow_mut()
+            .retain(|it| expected.start < it.end_offset && it.end_offset <= expected.end);
+        let mut damaged = self.listing.damaged.borrow().clone();
+        loop {
+            let intact = listed.iter().filter(|it| !damaged.contains(&it.name));
+            let resolved = store
+                .resolve(intact.copied().collect(), expected.clone())
+                .await?;
+            let is_needed =
+                |it: &ObjectName| !resolved.list.gaps(it.offsets_within(expected)).is_empty();
+            // A damaged source costs fewer records than the object that it was merged into.
+            let needed = damaged.iter().copied().filter(is_needed);
+            let Some(name) = needed.min_by_key(|it| it.end_offset.distance_from(it.base_offset))
+            else {
+                return Ok(resolved);
+            };
+            damaged.remove(&name);
+            self.listing.damaged.borrow_mut().remove(&name);
+        }
     }
 
     pub(crate) fn add_upload(&self, object: RemoteObject) {

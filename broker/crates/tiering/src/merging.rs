@@ -164,10 +164,14 @@ impl Leader {
     pub(crate) async fn verify_replacement(&self, object: &RemoteObject) -> Result<(), Failure> {
         match self.partition_store().verify(object).await {
             Err(Failure::Lost { cause, end }) => {
-                self.listing.damaged.set(Some(object.name));
+                self.listing.damaged.borrow_mut().insert(object.name);
                 Err(Failure::DamagedReplacement { cause, end })
             }
-            verified => verified,
+            Ok(()) => {
+                self.listing.damaged.borrow_mut().remove(&object.name);
+                Ok(())
+            }
+            failed => failed,
         }
     }
 
