@@ -16,10 +16,10 @@ async fn later_offsets_and_records_are_errors_until_the_remedy_brings_them() {
     for flags in ["--all --dry-run", "--all", "--all"] {
         assert_says(
             &new.restore(&old, flags, 1)["errors"],
-            "group delete billing",
+            "group delete-offsets billing --topic orders",
         );
     }
-    new.run("group delete billing");
+    new.run("group delete-offsets billing --topic orders");
     new.restore(&old, "--all", 0);
     assert_eq!(new.committed("orders").await, 2);
 

@@ -68,8 +68,9 @@ impl TopicConfig {
         }
         if self.cleanup_policy.compact {
             return Err(format!(
-                "a tiered topic cannot be compacted: set its `cleanup.policy` to `delete`, or do \
-                 without `{REMOTE_STORAGE}`"
+                "a tiered topic cannot be compacted: do without `{REMOTE_STORAGE}`, or set its \
+                 `cleanup.policy` to `delete`. Retention then deletes even the last record of a \
+                 key, unless you also set `retention.ms=-1` and `retention.bytes=-1`"
             ));
         }
         let limits = self.limits();

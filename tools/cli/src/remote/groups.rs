@@ -133,12 +133,13 @@ fn started_early(group: &str, commit: &GroupCommit<'_>) -> anyhow::Error {
 
 fn outdated(group: &str, commit: &GroupCommit<'_>, present: Offset) -> anyhow::Error {
     anyhow!(
-        "group `{group}` keeps offset {present} of `{}`, partition {}, but the backup has offset \
-         {} now. If the earlier restore was a rehearsal, run `corelog group delete {group}`, and \
-         this command again. Otherwise leave the groups out with --no-groups",
-        commit.topic,
+        "group `{group}` keeps offset {present} of `{topic}`, partition {}, but the backup has \
+         offset {} now. If the earlier restore was a rehearsal, run `corelog group delete-offsets \
+         {group} --topic {topic}`, and this command again. Otherwise leave the groups out with \
+         --no-groups",
         commit.partition,
-        commit.offset
+        commit.offset,
+        topic = commit.topic
     )
 }
 

@@ -113,7 +113,7 @@ fn with_remedy(warning: &Warning) -> String {
         Warning::Oversized => "; `--config retention.bytes=-1` keeps them",
         Warning::RetentionLifted => ", as with `--config retention.ms=7d`",
         Warning::LeftOut(..) => {
-            "; --after-gaps chooses the later side of lost objects, but not the last three objects after what may be an unfinished upload: for those, move the objects before them out of the store"
+            "; --after-gaps chooses the later side of lost objects, but not the last three objects after what may be an unfinished upload: for those, copy the store, remove the objects before them from the copy, and restore from it with --topic and --as"
         }
         _ => "",
     };

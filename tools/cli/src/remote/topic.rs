@@ -321,8 +321,8 @@ impl<'a> Restore<'a> {
         let found = self.cluster.admin.list_offsets(&[query]).await;
         found.map(drop).map_err(|error| anyhow!(
             "the brokers cannot read the copies of `{name}`, so keep the source: {error}. If --to \
-             or the object store's options name another store than theirs, delete the topic and \
-             restore it again"
+             or the object store's options name another store than theirs, and no client has \
+             written to the topic, delete it and restore it again"
         ))
     }
 }

@@ -146,7 +146,16 @@ pub(super) async fn run(
     }
     let mut backups = Vec::new();
     for backup in &stored {
-        backups.push(verify_backup(&location.store, &catalog, backup, !names_only).await?);
+        backups.push(
+            verify_backup(
+                &location.store,
+                &location.url,
+                &catalog,
+                backup,
+                !names_only,
+            )
+            .await?,
+        );
     }
     // Hours may have passed, in which a copy has become a topic that must not be deleted.
     if let Some(running) = &running {
@@ -213,6 +222,7 @@ fn missing_backups(
 
 async fn verify_backup(
     store: &ClusterStore,
+    url: &str,
     catalog: &Catalog,
     backup: &TopicBackup,
     downloads: bool,
@@ -228,8 +238,12 @@ async fn verify_backup(
             "move the damaged objects out of {prefix}, and keep them: a running leader then copies its partition anew, within a day"
         ))
     } else if backup.is_of_deleted_topic(catalog) {
+        let (name, id) = (&topic.name, backup.prefix.id());
         Some(format!(
-            "its topic was deleted: if the backup outlasts `remote.log.delete.delay.ms`, delete {prefix} from the store"
+            "its topic was deleted, or the metadata has lost it. If the backup outlasts \
+             `remote.log.delete.delay.ms`, save its records with `corelog remote restore {url} \
+             --topic {name} --log-id {id} --as {name}-saved --no-groups`, and only then delete \
+             {prefix} from the store"
         ))
     } else {
         (count < topic.partitions as usize).then(|| {

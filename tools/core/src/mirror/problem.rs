@@ -8,13 +8,22 @@ use serde::{Deserialize, Serialize};
 use super::Millis;
 use super::source::metadata::SourceTopic;
 
-const COPY_ANEW: &str = "keep the mirror's records with `corelog mirror failover`. The \
-    mirror may be their only copy: to copy the topic anew, first save the output of `corelog consume \
-    TOPIC -e --isolation-level read_committed --format json`, and only then delete the mirror";
+/// How a mirror is copied anew.
+pub(super) const COPY_ANEW: &str = "first save the output of `corelog consume TOPIC -e \
+    --isolation-level read_committed --format json`, which ends at an open transaction, and of \
+    `corelog consume TOPIC -e --format json`, which has aborted records too, and only then delete \
+    the mirror";
 
 pub const UNVERIFIED: &str = "the copier's state was deleted, so it cannot tell whether the \
     source has lost records that were copied before; if the source may have, export the mirror's \
     records, and only then copy the topic anew";
+
+fn keep_or_copy_anew() -> String {
+    format!(
+        "keep the mirror's records with `corelog mirror failover`. The mirror may be their only \
+         copy: to copy the topic anew, {COPY_ANEW}"
+    )
+}
 
 /// Something that retries do not cure.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -45,7 +54,7 @@ impl Problem {
             }
             _ => return None,
         };
-        Some(Self::new(what.to_owned(), COPY_ANEW))
+        Some(Self::new(what.to_owned(), &keep_or_copy_anew()))
     }
 }
 
@@ -78,18 +87,22 @@ impl Stop {
 
     pub fn problem(&self, index: PartitionIndex) -> Problem {
         let (what, remedy) = match self {
-            Self::Diverged(offset) => (
-                format!("the source lost the records of partition {index} from offset {offset} on"),
-                COPY_ANEW,
-            ),
-            Self::Compacted(offset) => (
-                format!(
+            Self::Diverged(offset) => {
+                let what = format!(
+                    "the source lost the records of partition {index} from offset {offset} on"
+                );
+                return Problem::new(what, &keep_or_copy_anew());
+            }
+            Self::Compacted(offset) => {
+                let what = format!(
                     "the source compacted partition {index} at offset {offset} while the copier was \
                      behind for longer than delete.retention.ms, so a tombstone or marker may be gone"
-                ),
-                "raise `delete.retention.ms` at the source, then delete the mirror to copy the \
-                 topic anew",
-            ),
+                );
+                let remedy = format!(
+                    "raise `delete.retention.ms` at the source, and copy the topic anew: {COPY_ANEW}"
+                );
+                return Problem { what, remedy };
+            }
             Self::Corrupt(offset, cause) => (
                 format!("the batch at offset {offset} of partition {index} is corrupt: {cause}"),
                 "let an intact replica lead the partition at the source, then restart `corelog \

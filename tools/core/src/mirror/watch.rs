@@ -168,7 +168,8 @@ pub(super) fn left_behind(offsets: u64) -> Problem {
             HumanCount(offsets)
         ),
         "move the producers that still write to the source, and produce those records here; then \
-         delete the topic at the source, or leave it out with --exclude",
+         leave the topic out with --exclude, or export it at the source and only then delete it \
+         there: the source may have committed transactions that a failover has aborted here",
     )
 }
 

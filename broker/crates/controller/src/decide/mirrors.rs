@@ -121,10 +121,13 @@ fn check(image: &MetadataImage, new: &NewMirror) -> Result<Option<TopicId>, Topi
         Some(mirror) if mirror.source == *source => return Ok(Some(topic.id)),
         Some(mirror) => format!(
             "topic `{name}` exists as the mirror of topic {} in cluster {}: check the source, or \
-             delete the topic to copy it anew",
+             export the topic's records, and only then delete it to copy it anew",
             mirror.source.topic_id, mirror.source.cluster_id
         ),
-        None => format!("topic `{name}` exists and is no mirror: delete it, or leave it out"),
+        None => format!(
+            "topic `{name}` exists and is no mirror: leave it out, or delete it if its records are \
+             not needed"
+        ),
     };
     reject(ErrorCode::TopicAlreadyExists, message)
 }

@@ -11,6 +11,8 @@ use corelog_client::{LeaderEpoch, Offset, ProducerId, Timestamp};
 use corelog_protocol::record::{BatchView, EndMarker, patch_base_offset};
 use corelog_protocol::{ProducerEpoch, TransactionOutcome};
 
+use crate::mirror::problem::COPY_ANEW;
+
 /// The producer of a transaction that is open in the mirror.
 pub(super) type OpenTransaction = (ProducerId, ProducerEpoch);
 
@@ -83,8 +85,8 @@ impl MarkerSearch {
     pub(super) fn obstacle(&self) -> String {
         format!(
             "the source deleted offsets that may have held a transaction's marker, so copying waits \
-             for the transactions that were open at offset {}; if the source has none, delete the \
-             mirror to copy the topic anew",
+             for the transactions that were open at offset {}; if the source has none, copy the \
+             topic anew: {COPY_ANEW}",
             self.gap_start
         )
     }
