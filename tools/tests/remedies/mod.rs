@@ -2,6 +2,7 @@
 //! what it says, and finds every record that doing nothing would have kept.
 
 mod damaged_logs;
+mod failed_restores;
 mod lost_brokers;
 mod metadata;
 mod mirrors;

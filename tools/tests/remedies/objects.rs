@@ -4,6 +4,9 @@ use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use corelog_protocol::record::{BatchBuilder, patch_base_offset};
+use corelog_protocol::{Compression, Offset, Timestamp};
+use corelog_remote::{ObjectBuilder, ObjectName, Trailer};
 use tempfile::TempDir;
 
 use super::site::*;
@@ -82,6 +85,115 @@ pub(super) fn free_disks(site: &Site) {
 
 fn write_truncated(from: &Path, to: &Path) {
     fs::write(to, &fs::read(from).unwrap()[..10_000]).unwrap();
+}
+
+fn name_of(object: &Path) -> ObjectName {
+    ObjectName::parse(object.file_name().unwrap().to_str().unwrap()).unwrap()
+}
+
+/// Writes an object of several pieces, which begins where `first` does.
+fn write_beside(first: &Path, batches: impl Iterator<Item = Vec<u8>>) -> PathBuf {
+    let name = name_of(first);
+    let mut builder =
+        ObjectBuilder::new(name.base_offset, name.leader_epoch).with_limits(usize::MAX, 4096);
+    for batch in batches {
+        builder.push(&batch).unwrap();
+    }
+    let built = builder.finish([]).unwrap();
+    let path = first.with_file_name(built.object.name.to_string());
+    fs::write(&path, built.chunks.concat()).unwrap();
+    path
+}
+
+/// Scenario: the trailers and the last batches are intact, so no listing finds the damage.
+#[test]
+fn the_sources_serve_in_place_of_merged_objects_with_damaged_bodies() {
+    let (store, mut site) = Store::with_site();
+    free_disks(&site);
+    for sources in store.objects()[..4].chunks(2) {
+        let batches = sources.iter().map(|source| {
+            let bytes = fs::read(source).unwrap();
+            let trailer = Trailer::verify_object(&bytes, name_of(source)).unwrap();
+            bytes[..trailer.pieces().last().unwrap().bytes.end as usize].to_vec()
+        });
+        corrupt(&write_beside(&sources[0], batches));
+    }
+    site.assign("orders", &[2, 3, 1]);
+    let leader = site.cluster.broker(2);
+    corelog_harness::until(|| {
+        leader.metrics().total("corelog_remote_delete_errors_total") >= 2.0
+            && !leader.health().body.contains("Delete nothing")
+    });
+    site.assert_reads("orders", 0..80);
+    assert_eq!(
+        leader.metrics().total("corelog_remote_fetch_errors_total"),
+        0.0
+    );
+
+    // With this leader, a consumer meets the damage before any sweep does.
+    site.stop(&[3]);
+    site.cluster
+        .spawn(3, &["--set", "log.retention.check.interval.ms=86400000"]);
+    site.cluster.wait_for(&[3]);
+    site.assign("orders", &[3, 1, 2]);
+    site.assert_reads("orders", 0..80);
+}
+
+#[test]
+fn moving_another_clusters_object_away_makes_all_records_readable() {
+    let (store, site) = Store::with_site();
+    free_disks(&site);
+    let own = &store.objects()[1];
+    let batches = (19..38).map(|offset| {
+        let mut batch = BatchBuilder::new(Compression::None, 0);
+        batch
+            .append(Timestamp::now(), None, Some(b"other"), &[])
+            .unwrap();
+        let mut batch = batch.finish(None).to_vec();
+        patch_base_offset(&mut batch, Offset::new(offset), name_of(own).leader_epoch);
+        batch
+    });
+    let foreign = write_beside(own, batches);
+    site.assign("orders", &[2, 3, 1]);
+    site.until_logged(
+        2,
+        "move those of another cluster out of the store, and keep them",
+    );
+    fs::rename(foreign, site.cluster.root_dir().join("foreign")).unwrap();
+    site.assert_all_hold("orders", &[2, 3, 1], 0..80);
+}
+
+#[test]
+fn refused_changes_of_tiering_cost_only_the_records_that_they_name() {
+    let (_store, site) = Store::with_site();
+    let settings_in = |advice: &str| {
+        Vec::from_iter(
+            advice
+                .split('`')
+                .filter(|it| it.contains('='))
+                .map(str::to_owned),
+        )
+    };
+    site.create(
+        "prices",
+        &ALL,
+        "--config=cleanup.policy=compact --config=retention.ms=1 --config=retention.bytes=1",
+    );
+    site.produce("prices", 0..30);
+    let on = "config set --topic prices remote.storage.enable=true";
+    let advice = site.until_printed(on, "set its `cleanup.policy` to `delete`");
+    site.run(&format!(
+        "{on} cleanup.policy=delete {}",
+        settings_in(&advice).join(" ")
+    ));
+    upload(&site, "prices", 30..31);
+
+    free_disks(&site);
+    let off = "config set --topic orders remote.storage.enable=false";
+    let advice = site.until_printed(off, "deletes the records in the object store");
+    site.run(&format!("{off} {}", settings_in(&advice)[0]));
+    site.assert_all_hold("orders", &ALL, 76..80);
+    site.assert_reads("prices", 0..31);
 }
 
 /// Scenario: the store has truncated a merged object, so the leader has kept its sources.

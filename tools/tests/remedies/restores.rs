@@ -2,6 +2,9 @@
 
 use std::fs;
 
+use corelog_protocol::Offset;
+use corelog_remote::ClusterSnapshot;
+
 use super::objects::{Store, TIERED, back_up, free_disks, upload};
 use super::site::*;
 
@@ -16,7 +19,8 @@ fn gone_back() -> (Store, Site) {
     dirs.iter()
         .for_each(|it| copy_folder(it, &it.with_extension("backup")));
     site.cluster.run(&ALL);
-    upload(&site, "orders", 80..90);
+    upload(&site, "orders", 80..89);
+    upload(&site, "orders", 89..90);
     back_up(&site, 2..5);
     site.create("unknown", &ALL, TIERED);
     upload(&site, "unknown", 0..3);
@@ -54,14 +58,9 @@ fn a_takeover_and_the_deletion_of_an_unknown_log_follow_the_saving_of_their_reco
     site.assert_reads("unknown-saved", 0..3);
 }
 
-/// Scenario: no lease tells the cluster that it has gone back.
-#[test]
-fn later_objects_and_backups_are_saved_before_they_are_dropped() {
-    let (store, mut site) = gone_back();
+/// Starts a cluster that no lease tells that it has gone back, and gives it records to upload.
+fn start_without_lease(store: &Store, site: &mut Site) {
     fs::remove_dir_all(store.of_cluster().join("lease")).unwrap();
-    // Without this, only the snapshots in the store tell it, and the controller writes new ones.
-    let dirs = ALL.map(|it| format!("--data-dir {}", site.cluster.data_dir(it).display()));
-    site.run(&format!("cluster recover {}", dirs.join(" ")));
     site.cluster.run(&ALL);
     // Each broker shows only its oldest trouble, and the controller has one of its own.
     let described = site.until_printed("cluster describe --format=json", "\"controller\": ");
@@ -71,7 +70,12 @@ fn later_objects_and_backups_are_saved_before_they_are_dropped() {
     order.rotate_left(1);
     site.assign("table", &order);
     site.produce("orders", 80..85);
+}
 
+#[test]
+fn later_objects_and_backups_are_saved_before_they_are_dropped() {
+    let (store, mut site) = gone_back();
+    start_without_lease(&store, &mut site);
     let advice = site.until_reported("switch the topic's tiering off and on");
     save(&store, &site, &advice, "orders");
     site.run(
@@ -86,6 +90,65 @@ fn later_objects_and_backups_are_saved_before_they_are_dropped() {
     site.assert_reads("orders", 76..85);
     site.assert_reads("orders-later", 0..90);
     site.assert_reads("table-later", 0..5);
+}
+
+/// Scenario: the cluster has once run from an even older backup, and has left the last snapshot.
+#[test]
+fn later_snapshots_are_moved_away_once_the_tiered_topics_are_saved() {
+    let (store, mut site) = gone_back();
+    let files = files_in(&store.of_cluster().join("cluster"));
+    let mut snapshots = files.iter().rev().filter_map(|file| {
+        let key = file.strip_prefix(store.path("")).unwrap().to_str().unwrap();
+        ClusterSnapshot::parse(&fs::read(file).ok()?, key).ok()
+    });
+    let mut last = snapshots.next().unwrap();
+    let mut later = vec![last.key()];
+    last.metadata_offset += 1_000_000;
+    last.topics[0]
+        .ranges
+        .values_mut()
+        .for_each(|it| it.end = Offset::new(76));
+    fs::write(store.path(&last.key()), last.encode()).unwrap();
+    start_without_lease(&store, &mut site);
+    site.until_reported("has records of leader epoch");
+
+    let advice = site.until_reported("move the snapshots of later offsets out");
+    save(&store, &site, &advice, "orders");
+    later.push(word_after(&advice, "later metadata offset, ").replace(':', ""));
+    for key in later {
+        fs::rename(
+            store.path(&key),
+            site.cluster.root_dir().join(key.replace('/', "-")),
+        )
+        .unwrap();
+    }
+    site.assign("orders", &[2, 3, 1]);
+    site.assert_all_hold("orders", &ALL, 0..85);
+    site.assert_reads("orders-later", 0..90);
+    save(&store, &site, &advice, "unknown");
+    site.assert_reads("unknown-later", 0..3);
+}
+
+#[test]
+fn moving_a_damaged_unrecorded_object_away_spares_those_before_it() {
+    let (store, mut site) = gone_back();
+    corrupt(store.objects().last().unwrap());
+    let dirs = ALL.map(|it| format!("--data-dir {}", site.cluster.data_dir(it).display()));
+    site.run(&format!("cluster recover {}", dirs.join(" ")));
+    start_without_lease(&store, &mut site);
+    // A leader reads the object only if its log is as long.
+    site.produce("orders", 85..90);
+    let advice = site.until_reported("move it out of the store and keep it");
+    let object = store.path(word_after(&advice, "is not uploaded: "));
+    fs::rename(object, site.cluster.root_dir().join("damaged")).unwrap();
+    save(
+        &store,
+        &site,
+        &site.until_reported("has records of leader epoch"),
+        "orders",
+    );
+    site.assert_reads("orders-later", 0..89);
+    site.assert_reads("orders", 0..90);
 }
 
 #[test]
