@@ -143,3 +143,16 @@ fn damage_is_shown_and_reported_by_the_exit_code() {
         );
     }
 }
+
+#[test]
+fn the_batches_after_a_corrupt_length_are_shown() {
+    for position in [8, 10, 11] {
+        let dir = tempfile::tempdir().unwrap();
+        write_partition(dir.path());
+        let path = segment(dir.path(), 0);
+        flip(&path, position, 4);
+        let all = lines(&log(&["dump", "--format", "json"], &path).stdout);
+        let intact = all.iter().filter(|it| it["is_valid"] == true);
+        assert_eq!(intact.count(), 99);
+    }
+}

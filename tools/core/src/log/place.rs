@@ -265,7 +265,7 @@ fn is_partition(path: &Path) -> bool {
         })
 }
 
-fn list_if_there(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
+pub(crate) fn list_if_there(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     if path.is_dir() {
         list(path)
     } else {

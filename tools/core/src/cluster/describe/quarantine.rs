@@ -27,9 +27,7 @@ fn finding(broker: BrokerId, quarantine: &Quarantine) -> Finding {
         ),
         remedy: format!(
             "on its machine, read each with `corelog log dump --records {0}/FOLDER`, produce again what the topic lacks, then \
-             remove the directory. The broker never removes them. If a crash has left `journal/set-aside-*`, the newest \
-             records may be only there: first read `corelog log dump --records {0}/../journal/set-aside-*/*.journal` too, \
-             and keep the directory if that does not show all records",
+             remove the directory. The broker never removes them",
             quarantine.path
         ),
     }

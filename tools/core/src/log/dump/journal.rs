@@ -295,7 +295,8 @@ fn dump_entry(
     match bytes.is_empty() && entry.kind == "append" {
         true => Ok(()),
         false => lines.remark(
-            "some records are not shown, because this entry does not hold their batches whole",
+            "some records are not shown, because this entry does not hold their batches whole: \
+             dump the partition's directory in `quarantine`, if it is there",
         ),
     }
 }

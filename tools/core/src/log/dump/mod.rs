@@ -1,6 +1,7 @@
 //! `corelog log dump`: prints the contents of each file, one item per line.
 
 mod journal;
+mod journaled;
 mod lines;
 mod segment;
 mod small;
@@ -28,6 +29,9 @@ pub(super) fn run(arguments: &DumpArguments, format: Format) -> anyhow::Result<E
             LogPath::Partition(dir) => {
                 let segments = dir.segments.iter().map(|segment| &segment.path);
                 dump_all(segments.chain(&dir.others), arguments, &mut lines)?;
+                if arguments.records {
+                    journaled::dump(&dir.path, arguments, &mut lines)?;
+                }
             }
             LogPath::Data(dir) => {
                 dump_all(dir.journal.iter(), arguments, &mut lines)?;

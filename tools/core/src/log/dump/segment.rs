@@ -3,20 +3,23 @@
 use std::fmt::{self, Display};
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use corelog_log::inspect::base_offset_of;
 use corelog_protocol::record::{BatchView, Record};
-use corelog_protocol::{TimestampType, TransactionOutcome};
+use corelog_protocol::{Offset, TimestampType, TransactionOutcome};
 use serde::Serialize;
 
 use super::lines::{Lines, readable};
 use crate::log::arguments::DumpArguments;
+use crate::log::batch_search::{Search, find_batch};
 use crate::log::batch_stream::{Batch, BatchStream};
 use crate::log::sequential::SequentialFile;
 
 /// The most that a batch is decompressed to, and the largest whose records are shown.
-const LARGEST_BATCH: usize = 256 << 20;
+pub(super) const LARGEST_BATCH: usize = 256 << 20;
 
 #[derive(Serialize)]
 struct BatchLine {
@@ -201,21 +204,48 @@ pub(super) fn dump(
 ) -> anyhow::Result<()> {
     lines.begin(path)?;
     let length = path.metadata()?.len();
-    let mut file = SequentialFile::open(path, 0..length)?;
-    let mut stream = BatchStream::new(0, length);
-    let mut left = arguments.max_batches.unwrap_or(u64::MAX);
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let base = base_offset_of(&name).unwrap_or(Offset::ZERO);
+    let (mut start, mut left) = (0, arguments.max_batches.unwrap_or(u64::MAX));
+    while let Some(end) = dump_range(path, start..length, &mut left, arguments, lines)? {
+        match find_batch(path, end + 1..length, base)? {
+            Search::Batch(position) => start = position,
+            Search::Nothing => break,
+            Search::GaveUp => {
+                return Ok(lines.damage("later batches may exist, and are not shown")?);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Prints up to `left` batches. If it stops at bytes that are no batch, it returns the end of the
+/// last intact one.
+fn dump_range(
+    path: &Path,
+    range: Range<u64>,
+    left: &mut u64,
+    arguments: &DumpArguments,
+    lines: &mut Lines,
+) -> io::Result<Option<u64>> {
+    let (mut intact_end, length) = (range.start, range.end);
+    let mut stream = BatchStream::new(range.start, length);
+    let mut file = SequentialFile::open(path, range)?;
     while let Some(piece) = file.next()? {
         let mut printed = Ok(());
         let fed = stream.feed(&piece, |batch| {
-            if printed.is_ok() && left > 0 && batch.last_offset().get() >= arguments.from_offset {
-                left -= 1;
+            if batch.is_intact() {
+                intact_end = batch.end();
+            }
+            if printed.is_ok() && *left > 0 && batch.last_offset().get() >= arguments.from_offset {
+                *left -= 1;
                 printed = print(path, batch, arguments.records, lines);
             }
         });
         printed?;
         file.done(piece);
-        if left == 0 {
-            return Ok(());
+        if *left == 0 {
+            return Ok(None);
         }
         if let Err(broken) = fed {
             let (position, reason) = (broken.position, broken.reason);
@@ -224,14 +254,15 @@ pub(super) fn dump(
                 "no batch at byte {position}, {} bytes before the end: {reason}",
                 length - position
             ))?;
-            return Ok(());
+            return Ok(Some(intact_end));
         }
     }
     if let Err(broken) = stream.finish() {
         let (position, reason) = (broken.position, broken.reason);
         lines.remark(&format!("no batch at byte {position}: {reason}"))?;
+        return Ok(Some(intact_end));
     }
-    Ok(())
+    Ok(None)
 }
 
 fn print(path: &Path, batch: &Batch, with_records: bool, lines: &mut Lines) -> io::Result<()> {

@@ -123,7 +123,9 @@ fn read(path: &Path) -> anyhow::Result<(PathBuf, Vec<u8>, Checkpoint)> {
         .with_context(|| format!("cannot read {}", path.display()))?;
     let checkpoint = Checkpoint::decode(&bytes).map_err(|problem| {
         anyhow::anyhow!(
-            "the checkpoint {} is {problem}; restore it from a backup of the data directory",
+            "the checkpoint {} is {problem}; restore it from a backup of the data directory. \
+             Copy the directory first: a backup's checkpoint discards all newer records, which \
+             `corelog log dump --records COPY` then still shows",
             path.display()
         )
     })?;

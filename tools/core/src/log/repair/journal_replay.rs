@@ -174,7 +174,7 @@ impl Segments {
     }
 }
 
-fn segment_path(folder: &Path, base: Offset) -> PathBuf {
+pub(crate) fn segment_path(folder: &Path, base: Offset) -> PathBuf {
     folder.join(format!("{:020}.log", base.get()))
 }
 

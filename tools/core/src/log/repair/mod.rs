@@ -24,7 +24,10 @@ use corelog_log::inspect::{DATA_FOLDER, JOURNAL_FOLDER};
 use serde::Serialize;
 
 use self::checkpoints::Checkpoints;
+pub(super) use self::journal_replay::segment_path;
 use self::partition::Repair;
+pub(super) use self::partition::owner_of;
+pub(super) use self::set_aside::SetAside;
 use super::arguments::RepairArguments;
 use super::place::{LogPath, NotALog, PartitionDirectory};
 use crate::args::Format;

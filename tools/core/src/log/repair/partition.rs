@@ -68,6 +68,10 @@ struct RepairedLog {
     lost: OffsetRanges,
 }
 
+/// A backup's whole directory would replace the records that were written since.
+const RESTORE: &str = "restore it from a backup (only the lost or damaged segments, and keep the \
+                       files that they replace, which may have newer records)";
+
 impl Repair<'_> {
     pub(super) fn run(&mut self) -> anyhow::Result<()> {
         let has_unlisted_repair =
@@ -133,8 +137,7 @@ impl Repair<'_> {
             && !self.accept
         {
             let why = format!(
-                "it is suspect ({reason}): restore it from a backup, or serve what its {} hold: \
-                 {}",
+                "it is suspect ({reason}): {RESTORE}, or serve what its {} hold: {}",
                 segments_of(self.folder),
                 self.accept_command()
             );
@@ -186,7 +189,7 @@ impl Repair<'_> {
         let loss = first_loss(self.folder, known, &log.segments, &standing.segments);
         if let Some(loss) = loss.as_ref().filter(|_| !self.accept) {
             let why = format!(
-                "{loss}; restore the partition from a backup, or serve what is left: {}",
+                "{loss}; {RESTORE}, or serve what is left: {}",
                 self.accept_command()
             );
             self.leave(&self.folder.path.clone(), why);
@@ -257,10 +260,7 @@ impl Repair<'_> {
         repaired.deleted_below = deleted_below;
         repaired.lost = lost;
         // Do not derive leader epochs from corrupt headers.
-        let are_believed = standing
-            .segments
-            .iter()
-            .all(|found| !matches!(found.headers, Headers::Changed { .. }) || found.is_repaired());
+        let are_believed = are_headers_believed(&standing);
         let are_ours_to_write = place.is_none() && !known.is_for_the_replay() && are_believed;
         if self.accept || are_ours_to_write {
             self.epochs((&standing.epochs, standing.next_offset), &quarantine)?;
@@ -495,9 +495,11 @@ impl Repair<'_> {
             Headers::Changed { from, to } => {
                 let why = format!(
                     "the base offset, the leader epoch or the length of a batch between bytes \
-                     {from} and {to} is not what was written, and nothing tells which: restore it \
-                     from a backup, or take what it says by moving {} elsewhere",
-                    checksums.display()
+                     {from} and {to} is not what was written, and nothing tells which. A \
+                     running broker repairs it from another replica. If the partition has none, \
+                     {RESTORE}, or take what it says by moving {} elsewhere and running: {}",
+                    checksums.display(),
+                    self.accept_command()
                 );
                 self.leave(&segment.path, why);
             }
@@ -516,13 +518,7 @@ impl Repair<'_> {
             return Ok(());
         };
         let known = leader_epochs(&bytes);
-        let ends = found.iter().skip(1).map(|(_, first)| *first);
-        let batches: Vec<_> = found
-            .iter()
-            .zip(ends.chain([next_offset]))
-            .map(|(&(epoch, first), next)| (epoch, first, next))
-            .collect();
-        let agrees = known.is_ok_and(|known| epochs_contradicted(&known, &batches).is_none());
+        let agrees = known.is_ok_and(|known| epochs_agree(&known, found, next_offset));
         if !agrees && self.step(&path, "write it anew from the batches".to_owned()) {
             let mut text = format!("0\n{}\n", found.len());
             for (epoch, offset) in found {
@@ -549,8 +545,14 @@ impl Repair<'_> {
             // Nothing to do if no checkpoint has the partition (the broker adopts its files), or if
             // the checkpoint already matches.
             let Some(known) = known else { return Ok(()) };
+            // The broker serves no batch that contradicts these epochs, and only another replica
+            // could repair it.
+            let takes_epochs = !epochs_agree(&known.epochs, &standing.epochs, standing.next_offset)
+                && are_headers_believed(standing)
+                && is_only_replica(self.root, id);
             // A log that was truncated into an offset gap ends after its last batch.
             if (segment_base, position) == (known.segment_base, known.position)
+                && !takes_epochs
                 && standing.next_offset <= known.next_offset
                 && (partial_block::range(position).is_empty()
                     || partial_block::crc(&path_of(segment_base), position)
@@ -574,9 +576,9 @@ impl Repair<'_> {
             return Ok(());
         }
         // Followers would take a later start for a deletion, so lost segments stay a gap.
-        let log_start = match check_metadata(self.root) {
-            Ok(Some(assignment)) if !assignment.replicated.contains(&id) => log_start,
-            _ => log_start.min(repaired.deleted_below),
+        let log_start = match is_only_replica(self.root, id) {
+            true => log_start,
+            false => log_start.min(repaired.deleted_below),
         };
         let (end, of_markers) = (standing.next_offset, path_of(standing.next_offset));
         let (mut kept, mut stands) = (kept.to_vec(), (segment_base, position, end));
@@ -638,19 +640,45 @@ fn write_markers(
 }
 
 /// `None` if the directory's `partition.metadata` is missing or corrupt.
-fn owner_of(dir: &PartitionDirectory) -> io::Result<Option<TopicPartition>> {
+pub(crate) fn owner_of(dir: &PartitionDirectory) -> io::Result<Option<TopicPartition>> {
     use io::ErrorKind::{InvalidData, NotFound};
     let text = match read_bounded(&dir.path.join(METADATA), LARGEST_TEXT) {
         Err(error) if matches!(error.kind(), NotFound | InvalidData) => return Ok(None),
         text => text?,
     };
     let name = dir.name();
-    Ok(name.rsplit_once('-').and_then(|(_, index)| {
+    Ok(name.rsplit_once('-').and_then(|(_, rest)| {
+        // In quarantine, a time and a cause follow the index.
+        let index = match dir.path.parent()?.ends_with("quarantine") {
+            true => rest.split('.').next()?,
+            false => rest,
+        };
         Some(TopicPartition {
             topic_id: topic_id(&text)?,
             partition: PartitionIndex::try_from(index.parse::<i32>().ok()?).ok()?,
         })
     }))
+}
+
+fn is_only_replica(root: &Path, id: TopicPartition) -> bool {
+    matches!(check_metadata(root), Ok(Some(assignment)) if !assignment.replicated.contains(&id))
+}
+
+fn are_headers_believed(log: &LogScan) -> bool {
+    let mut scans = log.segments.iter();
+    scans.all(|it| !matches!(it.headers, Headers::Changed { .. }) || it.is_repaired())
+}
+
+/// Whether `known` fits the epochs `found` in batches that end at `next_offset`.
+fn epochs_agree(
+    known: &[(LeaderEpoch, Offset)],
+    found: &[(LeaderEpoch, Offset)],
+    next_offset: Offset,
+) -> bool {
+    let ends = found.iter().skip(1).map(|(_, first)| *first);
+    let batches = found.iter().zip(ends.chain([next_offset]));
+    let batches = Vec::from_iter(batches.map(|(&(epoch, first), next)| (epoch, first, next)));
+    epochs_contradicted(known, &batches).is_none()
 }
 
 #[cfg(test)]

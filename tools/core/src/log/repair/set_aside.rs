@@ -27,14 +27,14 @@ pub(super) type Entry = (JournalEntry, Vec<u8>);
 
 /// One partition in the run whose journals were set aside.
 #[derive(Default)]
-pub(super) struct SetAside {
+pub(crate) struct SetAside {
     pub(super) dir: PathBuf,
     /// Its last intact checkpoint.
     pub(super) place: Option<PartitionPlace>,
     /// An intact copy of the partial block at `place`.
-    pub(super) block: Option<Vec<u8>>,
+    pub(crate) block: Option<Vec<u8>>,
     /// The appends, extents and rolls after `place`, in order. Some between them may be lost.
-    pub(super) entries: Vec<Entry>,
+    pub(crate) entries: Vec<Entry>,
     pub(super) log_start: Offset,
 }
 
@@ -53,7 +53,7 @@ struct Journal {
 
 impl SetAside {
     /// Returns nothing of the partition if the operator has removed `dir`.
-    pub(super) fn read(dir: &Path, id: TopicPartition) -> anyhow::Result<SetAside> {
+    pub(crate) fn read(dir: &Path, id: TopicPartition) -> anyhow::Result<SetAside> {
         let mut found = SetAside {
             dir: dir.to_owned(),
             ..SetAside::default()
@@ -106,7 +106,7 @@ impl SetAside {
     }
 
     /// The segment and the position at which the first entry should continue.
-    pub(super) fn start(&self) -> (Offset, u64) {
+    pub(crate) fn start(&self) -> (Offset, u64) {
         let place = self.place.as_ref();
         place.map_or((Offset::ZERO, 0), |it| (it.segment_base, it.position))
     }
