@@ -381,7 +381,8 @@ pub(super) fn not_a_member_message(broker: BrokerId) -> String {
     format!(
         "the cluster does not know this data directory as node {broker} any more: the node was removed, another directory \
          has taken its place, or the cluster was recovered without it. Start it with an empty directory, or with its \
-         partitions after `corelog cluster recover --join`"
+         partitions after `corelog cluster recover --join`. Keep this directory, which may have the last copy of some \
+         records"
     )
 }
 

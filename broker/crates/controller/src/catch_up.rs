@@ -137,8 +137,8 @@ impl Controller {
         };
         let message = format!(
             "{cause}: records written since then are lost in the partitions that have no other replica ({}{more}). \
-             They go on from what this directory holds; if a newer copy of the directory exists, stop the broker and \
-             restore that",
+             They go on from what this directory holds; if a newer copy of the directory exists, save the records \
+             written since this start with `corelog consume TOPIC -e --format json`, then stop the broker and restore that",
             named.join(", ")
         );
         tracing::error!("{message}");

@@ -399,7 +399,7 @@ async fn move_rejected(storage: &Storage, dirs: &[String]) {
         Err(error) => tracing::error!(
             folders = dirs,
             %error,
-            "cannot move the directories of existing topics to `import/refused`: remove them from `import`"
+            "cannot move the directories of existing topics to `import/refused`: move them out of `import`"
         ),
     }
 }
@@ -424,7 +424,7 @@ fn remedy(error: &io::Error) -> &'static str {
         io::ErrorKind::CrossesDevices => {
             "copy the directory to the file system of the data directory"
         }
-        _ => "repair the directory, or remove it from `import`",
+        _ => "repair the directory, or move its topic out of `import`",
     }
 }
 

@@ -205,7 +205,8 @@ impl ShardState {
     fn remedy(&self, owned: &OwnedPartition) -> String {
         let by_itself = self.automatic_remedy(owned);
         format!(
-            "{by_itself}restore it from a backup, or stop the broker and have it serve \
+            "{by_itself}restore it from a backup (only the lost or damaged segments, and keep the \
+             files that they replace, which may have newer records), or stop the broker and have it serve \
              what the segments hold: corelog log repair {} --partition {} --accept --apply",
             self.storage.data_dir().display(),
             owned.directory()

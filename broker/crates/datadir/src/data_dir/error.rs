@@ -30,7 +30,8 @@ pub enum DataDirError {
     #[error(
         "`{path}` holds partitions of Corelog's, and `journal`, `metadata` and `meta.properties` \
          are missing beside it: those hold records and topics too, so restore them, or choose \
-         another directory with --data-dir"
+         another directory with --data-dir. Copy the directory first: a backup's `journal` discards \
+         all newer records, which `corelog log dump --records COPY` then still shows"
     )]
     OnlyData { path: String },
     #[error("`{path}` cannot be used: {reason}")]

@@ -354,7 +354,8 @@ impl Router {
             {
                 return Err(unavailable(&format!(
                     "transactions need the name of topic {TRANSACTIONS_TOPIC}, which a client has \
-                     made: delete that topic"
+                     made: save its records with `corelog consume {TRANSACTIONS_TOPIC} -e --format json`, \
+                     and then delete that topic"
                 )));
             }
         }
