@@ -9,14 +9,14 @@ use super::site::*;
 /// Each topic is named after its [`damage`].
 const DAMAGED: &str = "batch oldest middle last shortened foreign folder";
 
-fn with_extension(dir: &Path, extension: &str) -> Vec<PathBuf> {
+pub(super) fn with_extension(dir: &Path, extension: &str) -> Vec<PathBuf> {
     let mut files = files_in(dir);
     files.retain(|it| it.extension().is_some_and(|it| it == extension));
     assert!(!files.is_empty(), "{}", dir.display());
     files
 }
 
-fn damage(site: &Site, topic: &str) {
+pub(super) fn damage(site: &Site, topic: &str) {
     let folder = site.folder(3, topic);
     let segments = with_extension(&folder, "log");
     let lose = |index: usize| {
@@ -202,8 +202,7 @@ fn removing_a_damaged_partition_metadata_file_loses_nothing() {
     site.cluster.run(&[3]);
     site.until_logged(3, "remove that file and restart the broker");
     fs::remove_file(file).unwrap();
-    site.stop(&[3]);
-    site.cluster.run(&[3]);
+    site.restart(3);
     site.assert_reads("orders", 0..30);
 }
 
@@ -244,4 +243,48 @@ fn a_topic_that_has_lost_a_partition_is_exported_before_it_is_deleted() {
     site.run("topic delete folder");
     assert!(!saved.is_empty());
     assert_eq!(saved, intact);
+}
+
+#[test]
+fn moving_the_checksums_of_changed_headers_away_loses_nothing() {
+    let mut site = Site::start("");
+    site.create("orders", &[3, 2, 1], "");
+    site.create("single", &[3], "");
+    // The first batch needs an epoch that can be lowered.
+    site.restart(3);
+    site.until_in_sync("orders", 3);
+    site.produce("orders single", 0..50);
+    site.stop(&[3]);
+    for topic in ["orders", "single"] {
+        let segment = &with_extension(&site.folder(3, topic), "log")[0];
+        let mut bytes = fs::read(segment).unwrap();
+        bytes[15] -= 1;
+        fs::write(segment, bytes).unwrap();
+        let repair = format!(
+            "log repair {} --partition {topic}-0 --apply",
+            site.cluster.data_dir(3).display()
+        );
+        let advice = site.output(&repair).1;
+        fs::rename(word_after(&advice, "by moving "), site.aside(topic)).unwrap();
+        site.run(&command_in(&advice, "log repair"));
+    }
+    site.cluster.run(&[3]);
+    site.assert_all_hold("orders single", &[3, 2, 1], 0..50);
+}
+
+#[test]
+fn moving_another_topics_directory_away_loses_nothing() {
+    let mut site = Site::start("");
+    site.create("orders other", &[3], "");
+    site.produce("other", 0..30);
+    site.stop(&[3]);
+    copy_folder(&site.folder(3, "other"), &site.folder(3, "orders"));
+    site.cluster.run(&[3]);
+    site.until_logged(3, "move it away");
+    site.stop(&[3]);
+    fs::rename(site.folder(3, "orders"), site.aside("away")).unwrap();
+    site.cluster.run(&[3]);
+    site.produce("orders", 100..105);
+    site.assert_reads("orders", 100..105);
+    site.assert_reads("other", 0..30);
 }

@@ -7,7 +7,7 @@ use corelog_harness::Cluster;
 use super::site::*;
 
 /// Broker 3 has the only replica of `single`.
-fn filled() -> Site {
+pub(super) fn filled() -> Site {
     let site = Site::start("");
     site.create("orders", &[3, 2, 1], "");
     site.create("single", &[3], "");
@@ -15,7 +15,7 @@ fn filled() -> Site {
     site
 }
 
-fn on_directory(site: &Site, command: &str, id: i32) -> String {
+pub(super) fn on_directory(site: &Site, command: &str, id: i32) -> String {
     site.run(&format!(
         "{command} --data-dir {}",
         site.cluster.data_dir(id).display()
@@ -57,6 +57,16 @@ fn a_node_that_a_recovery_left_out_joins_with_its_later_records() {
     site.produce("orders single", 30..40);
     site.create("later", &[3], "");
     site.produce("later", 0..30);
+    // Large batches lie partly in their segment and partly in the journal.
+    site.run("config set --topic later segment.bytes=1MiB max.message.bytes=1MiB");
+    for numbers in [30..130, 130..133, 133..230] {
+        let lines = site.aside("lines");
+        fs::write(&lines, String::from_iter(numbers.map(value_of))).unwrap();
+        site.run(&format!(
+            "produce later -X compression.type=none < {}",
+            lines.display()
+        ));
+    }
     site.kill(&[2, 3]);
     let advice = on_directory(&site, "cluster recover", 1);
     site.cluster.run(&[1]);
@@ -73,7 +83,7 @@ fn a_node_that_a_recovery_left_out_joins_with_its_later_records() {
     site.until_in_sync("orders", 2);
     assert_eq!(site.empty_quarantine(3, "orders"), Vec::from_iter(0..40));
     site.create("later", &[1], "");
-    assert_eq!(site.empty_quarantine(3, "later"), Vec::from_iter(0..30));
+    assert_eq!(site.empty_quarantine(3, "later"), Vec::from_iter(0..230));
 }
 
 #[test]
@@ -157,4 +167,77 @@ fn a_node_with_another_clusters_directory_joins_with_an_empty_one() {
     site.cluster.wipe(3);
     site.cluster.run(&[3]);
     site.assert_all_hold("orders", &[3, 2, 1], 0..30);
+}
+
+#[test]
+fn a_node_without_its_snapshot_copies_the_metadata_or_starts_empty() {
+    let mut site = filled();
+    for id in [3, 2] {
+        site.stop(&[id]);
+        let dir = site.cluster.data_dir(id);
+        fs::remove_file(dir.join("metadata/snapshot")).unwrap();
+        site.cluster.list(&[id]);
+        let advice = site.refusal_of(id, "list the others in `cluster.nodes`");
+        site.cluster.list(&ALL);
+        if id == 3 {
+            site.cluster.run(&[id]);
+            let advice = site.until_logged(id, "delete that directory once this node is serving");
+            fs::remove_dir_all(dir.join(word_after(&advice, "path="))).unwrap();
+            site.stop(&[id]);
+        } else {
+            assert!(
+                advice.contains("an empty data directory, and lose the partitions of this one")
+            );
+            site.cluster.wipe(id);
+        }
+        site.cluster.run(&[id]);
+        site.repeat("cluster health");
+    }
+    site.assert_all_hold("orders", &[3, 2, 1], 0..30);
+    site.assert_reads("single", 0..30);
+}
+
+#[test]
+fn a_node_that_the_cluster_has_forgotten_starts_empty_and_keeps_its_old_directory() {
+    let mut site = filled();
+    site.stop(&[3]);
+    site.repeat("cluster voters remove 3");
+    site.repeat("broker remove 3 --abandon-partitions");
+    site.cluster.spawn(3, &[]);
+    let advice = site.until_logged(3, "Start it with an empty directory");
+    assert!(advice.contains("Keep this directory"), "{advice}");
+    site.kill(&[3]);
+    fs::rename(site.cluster.data_dir(3), site.aside("old")).unwrap();
+    site.cluster.run(&[3]);
+    site.assert_all_hold("orders", &[3, 2, 1], 0..30);
+    let dump = format!(
+        "log dump --records {}",
+        site.aside("old/data/single-0").display()
+    );
+    assert_eq!(numbers_in(&site.run(&dump)), Vec::from_iter(0..30));
+}
+
+/// The message refers to the manual, whose steps these are.
+#[test]
+fn recovering_lost_controllers_from_a_brokers_copy_loses_nothing() {
+    let mut site = Site::plan(&[CONTROLLER], "cluster.id = 'same'");
+    let nodes = [CONTROLLER, 1, 2, 3];
+    site.run_in_roles(&nodes);
+    site.create("orders", &[3, 2, 1], "");
+    site.create("single", &[3], "");
+    site.produce("orders single", 0..30);
+    site.kill(&[CONTROLLER]);
+    site.cluster.wipe(CONTROLLER);
+    site.run_in_roles(&[CONTROLLER]);
+    let recover = command_in(&site.until_logged(3, "Lost controllers"), "cluster recover");
+    site.kill(&nodes);
+    let [copy, own] = [3, CONTROLLER].map(|it| site.cluster.data_dir(it).join("metadata"));
+    copy_folder(&copy, &own);
+    on_directory(&site, &recover, CONTROLLER);
+    for id in ALL {
+        on_directory(&site, "cluster recover --join", id);
+    }
+    site.run_in_roles(&nodes);
+    site.assert_all_hold("orders", &[3, 2, 1], 0..30);
+    site.assert_reads("single", 0..30);
 }

@@ -13,6 +13,8 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 
 pub(super) const ALL: [i32; 3] = [1, 2, 3];
+/// The node that is no broker, in the clusters that have one.
+pub(super) const CONTROLLER: i32 = 4;
 
 /// A segment holds 19 records.
 const SMALL_SEGMENTS: &str = "--config=segment.bytes=20KiB --config=max.message.bytes=20KiB";
@@ -24,11 +26,18 @@ pub(super) struct Site {
 
 impl Site {
     pub(super) fn start(settings: &str) -> Self {
+        let mut site = Self::plan(&ALL, settings);
+        site.cluster.run(&ALL);
+        site
+    }
+
+    /// No node runs yet.
+    pub(super) fn plan(listed: &[i32], settings: &str) -> Self {
         let usual =
             "auto.leader.rebalance.enable = false\nauto.balance.enable = false\njournal.files = 2";
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         Self {
-            cluster: Cluster::replicated(3, &format!("{usual}\n{settings}")),
+            cluster: Cluster::with_settings(listed, format!("{usual}\n{settings}")),
             runtime: runtime.enable_all().build().unwrap(),
         }
     }
@@ -190,14 +199,8 @@ impl Site {
         for folder in files_in(&self.cluster.data_dir(id).join("quarantine")) {
             let name = folder.file_name().unwrap().to_str().unwrap();
             if name.starts_with(topic) && advice.contains(name) {
-                let dumps = commands_in(&advice.replace("FOLDER", name), "log dump");
-                let printed = String::from_iter(dumps.iter().map(|it| self.output(it).1));
-                // A journal's entries name their topic's id.
-                let owner =
-                    fs::read_to_string(folder.join("partition.metadata")).unwrap_or_default();
-                let entries = printed.split("| append partition: ").enumerate();
-                let own = entries.filter(|(at, it)| *at == 0 || owner.contains(&it[..22]));
-                let kept = own.flat_map(|(_, it)| numbers_in(it));
+                let dump = command_in(&advice.replace("FOLDER", name), "log dump");
+                let kept = numbers_in(&self.output(&dump).1);
                 self.produce(
                     topic,
                     &BTreeSet::from_iter(kept) - &BTreeSet::from_iter(self.read(topic)),
@@ -210,8 +213,41 @@ impl Site {
         numbers
     }
 
+    /// Starts nodes of a cluster with a [`CONTROLLER`], which lists no broker, as in Kafka.
+    pub(super) fn run_in_roles(&mut self, ids: &[i32]) {
+        for &id in ids {
+            let (role, listed) = match id {
+                CONTROLLER => ("controller", vec![id]),
+                _ => ("broker", vec![id, CONTROLLER]),
+            };
+            let role = format!("process.roles={role}");
+            let nodes = format!("cluster.nodes={}", self.cluster.nodes(&listed));
+            self.cluster.spawn(id, &["--set", &role, "--set", &nodes]);
+        }
+        self.cluster.wait_for(ids);
+    }
+
+    /// What a broker says as it refuses to start.
+    #[track_caller]
+    pub(super) fn refusal_of(&mut self, id: i32, words: &str) -> String {
+        self.cluster.spawn(id, &[]);
+        let advice = self.cluster.startup_failure_of(id).errors;
+        assert!(advice.contains(words), "{advice}");
+        advice
+    }
+
+    /// A path outside the data directories.
+    pub(super) fn aside(&self, name: &str) -> PathBuf {
+        self.cluster.root_dir().join(name)
+    }
+
     pub(super) fn stop(&mut self, ids: &[i32]) {
         ids.iter().for_each(|id| self.cluster.stop(*id));
+    }
+
+    pub(super) fn restart(&mut self, id: i32) {
+        self.cluster.stop(id);
+        self.cluster.run(&[id]);
     }
 
     pub(super) fn kill(&mut self, ids: &[i32]) {
