@@ -623,10 +623,14 @@ impl ShardLog {
         self.resources().disk_space.refill_reserve().await;
     }
 
-    /// How full the disk is. It makes two system calls.
+    /// How full the disk is. It makes two system calls. Deleted topics do not make the use high,
+    /// so that no other data is removed for their sake.
     #[doc(hidden)]
     pub fn disk_use(&self) -> DiskUse {
-        self.resources().storage.disk_use()
+        match self.resources().storage.disk_use() {
+            disk if disk.is_high() => disk.without(self.deleted_topics_bytes()),
+            disk => disk,
+        }
     }
 
     /// The file system's used space, if it is reported.

@@ -155,3 +155,16 @@ fn the_files_go_early_if_the_disk_needs_the_space() {
         });
     }
 }
+
+#[test]
+fn the_files_put_no_pressure_on_other_data() {
+    let mut simulator = Simulator::new(1);
+    let (disk, storage) = (simulator.disk(), storage(&simulator));
+    simulator.run(async {
+        let shard = with_records(&storage).await;
+        delete(shard.clone()).await;
+        disk.leave_room(Some(1 << 30));
+        disk.leave_room(storage.disk_used_bytes().map(|used| used / 4));
+        assert!(shard.disk_use().pressure() < storage.disk_use().pressure());
+    });
+}

@@ -74,6 +74,17 @@ impl DiskUse {
             || self.free_files < SCARCE_FILES
     }
 
+    /// The use once files of this size are removed.
+    #[must_use]
+    pub fn without(self, bytes: u64) -> Self {
+        let bytes = bytes.min(self.used_bytes);
+        Self {
+            used_bytes: self.used_bytes - bytes,
+            free_bytes: self.free_bytes.saturating_add(bytes),
+            ..self
+        }
+    }
+
     fn has_room_for_copy(self, bytes: u64) -> bool {
         self.fraction_with(bytes) <= NEARLY_FULL_USE
             || self.free_bytes.saturating_sub(bytes) >= NEARLY_FULL_BYTES
