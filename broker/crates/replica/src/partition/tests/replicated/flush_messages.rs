@@ -19,8 +19,9 @@ fn flushed(rig: &Rig) -> i64 {
         .get()
 }
 
+/// Other work may fsync too, so the limit counts from the records that are on the disk by then.
 #[test]
-fn fewer_records_than_the_limit_are_acknowledged_without_an_fsync() {
+fn only_the_produce_that_reaches_the_limit_waits_for_an_fsync() {
     for (durability, acks, limit) in [
         ("written", Acks::All, 1),
         ("written", Acks::Leader, 3),
@@ -28,11 +29,19 @@ fn fewer_records_than_the_limit_are_acknowledged_without_an_fsync() {
     ] {
         simulate(durability, |rig| async move {
             rig.partition.update(ALONE, &limited(durability, limit));
-            for end in 1..=7 {
+            // A log's first append waits for its segment.
+            rig.partition.produce(produce(1)).await.result.unwrap();
+            sleep(10 * MOMENT).await;
+            rig.disk.set_has_outliers(false);
+            rig.disk.set_delays(MOMENT, Duration::ZERO);
+            for end in 2..=8 {
+                let (unflushed, began) = (end - flushed(&rig), now());
                 let sent = rig.partition.produce(ProduceCommand { acks, ..produce(1) });
                 sent.await.result.unwrap();
                 let (flushed, limit) = (flushed(&rig), limit.cast_signed());
                 assert!(end - flushed < limit, "{flushed} of {end} at {durability}");
+                let has_waited = began.elapsed() >= MOMENT;
+                assert_eq!(has_waited, unflushed >= limit, "{end} at {durability}");
             }
         });
     }
