@@ -216,13 +216,17 @@ impl ShardLog {
     }
 
     /// Creates the logs and directories of new partitions. A partition whose directory already
-    /// exists is omitted from the result; use [`ShardLog::open_partition`] for it.
+    /// exists, or was once repaired, is omitted from the result; use [`ShardLog::open_partition`] for it.
     pub fn create_partitions(&self, new: Vec<NewPartition>) -> LocalBoxFuture<'_, CreatedLogs> {
         Box::pin(self.create_partitions_unboxed(new))
     }
 
-    async fn create_partitions_unboxed(&self, new: Vec<NewPartition>) -> CreatedLogs {
+    async fn create_partitions_unboxed(&self, mut new: Vec<NewPartition>) -> CreatedLogs {
         let mut created = CreatedLogs::new();
+        // These get a mark, so that no later start takes an earlier log's repair for theirs.
+        if let Ok(repairs) = Repairs::list(&self.resources().storage).await {
+            new.retain(|it| !repairs.include(Path::new(&it.folder)));
+        }
         let mut new = new.into_iter().peekable();
         while new.peek().is_some() {
             let some: Vec<_> = new.by_ref().take(CREATED_TOGETHER).collect();
@@ -456,6 +460,10 @@ impl LogLoader<'_> {
         }
         let is_marked = entries.iter().any(|it| it.name == LOST_OFFSETS);
         let was_compacted = self.is_compacted(&entries);
+        // Only compaction and repairs raise this offset.
+        let dropped_end = start.dropped_tombstones_end;
+        let was_repaired = view.was_repaired
+            || !was_compacted && dropped_end > Offset::ZERO && dropped_end >= start.log_start;
         let lengths = txn_indexes::lengths(&entries);
         let segments = self.segments(entries, &mut start).await?;
         let (transactions, lists) = if start.transactions.is_unknown() {
@@ -489,7 +497,7 @@ impl LogLoader<'_> {
         let log = self.shard.new_log(self.id, self.dir, opened, first_dirty);
         let provenance = match is_marked {
             true => load_lost_offsets(&log).await,
-            false if view.was_repaired => Provenance::RepairedWithoutMark,
+            false if was_repaired => Provenance::RepairedWithoutMark,
             false if is_adopted => Provenance::Adopted,
             false => Provenance::Appended,
         };

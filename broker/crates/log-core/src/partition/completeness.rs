@@ -3,8 +3,9 @@
 
 use std::cell::{Cell, RefCell};
 use std::io;
+use std::ops::Range;
 
-use corelog_protocol::{LeaderEpoch, Offset};
+use corelog_protocol::{BrokerId, LeaderEpoch, Offset};
 
 use super::{OffsetRanges, PartitionLog};
 use crate::ReadError;
@@ -20,8 +21,8 @@ pub struct Completeness {
     pub withheld: RefCell<OffsetRanges>,
     /// A log start offset that may be the result of a loss. It means nothing once the start moves on.
     pub suspect_start: Cell<Option<Offset>>,
-    /// A replica that has not answered may have the lost offsets.
-    pub has_absent_replica: Cell<bool>,
+    /// The replicas that may have the lost offsets, and do not know that they are needed.
+    pub unaware_replicas: RefCell<Vec<BrokerId>>,
     /// The leader of this epoch lacks offsets that this log has.
     pub needed_in: Cell<Option<LeaderEpoch>>,
     pub provenance: Cell<Provenance>,
@@ -32,6 +33,14 @@ pub struct Completeness {
     pub was_compacted: Cell<bool>,
 }
 
+impl Completeness {
+    /// Whether a replica that holds `offsets` would delete lost ones if it discarded its log.
+    pub fn may_lose_copy(&self, replica: BrokerId, offsets: Range<Offset>) -> bool {
+        self.unaware_replicas.borrow().contains(&replica)
+            && self.lost.borrow().first_within(offsets).is_some()
+    }
+}
+
 /// How a log came to be, which tells whether [`Completeness::lost`] names all that it lacks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Provenance {
@@ -40,7 +49,7 @@ pub enum Provenance {
     Appended,
     /// It has the file [`LOST_OFFSETS`].
     Marked,
-    /// It was repaired, but that file is corrupt, or the tool was too old to write it.
+    /// It or its source was repaired, but that file is corrupt, or the tool was too old to write it.
     RepairedWithoutMark,
     /// Its segments were put there by an import or by hand.
     Adopted,
@@ -79,8 +88,10 @@ impl PartitionLog {
     /// offsets wait for an absent one, unless the disk needs the room.
     pub(crate) fn end_of_upload(&self, from: Offset, until: Offset) -> Offset {
         let lost = self.completeness.lost.borrow().first_within(from..until);
-        let may_wait =
-            || self.completeness.has_absent_replica.get() && !self.resources.disk_space.is_scarce();
+        let may_wait = || {
+            !self.completeness.unaware_replicas.borrow().is_empty()
+                && !self.resources.disk_space.is_scarce()
+        };
         lost.filter(|_| may_wait()).map_or(until, |it| it.start)
     }
 

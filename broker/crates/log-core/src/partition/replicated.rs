@@ -9,8 +9,8 @@ use std::path::PathBuf;
 
 use corelog_protocol::{LeaderEpoch, Offset};
 
-use super::PartitionLog;
 use super::directory::{EPOCH_CHECKPOINT, encode_epochs};
+use super::{PartitionLog, Provenance};
 use crate::canary::{Canary, is_planted};
 
 impl PartitionLog {
@@ -54,7 +54,13 @@ impl PartitionLog {
     /// follower whose log ends below it would miss that record, and must be replicated from
     /// scratch. Survives crashes. Every compaction that drops one raises it, by one if necessary.
     pub fn dropped_tombstones_end(&self) -> Offset {
-        self.state().dropped_tombstones_end()
+        // An old repair raised it in any log. Followers must keep what that repair gave up.
+        let is_by_repair = self.completeness.provenance.get() == Provenance::RepairedWithoutMark
+            && !self.may_be_compacted();
+        match is_by_repair {
+            true => Offset::ZERO,
+            false => self.state().dropped_tombstones_end(),
+        }
     }
 
     /// Sets whether the next compactions keep expired tombstones and markers.

@@ -1,8 +1,7 @@
 //! Finds the gaps of a log, and fills them with another replica's batches.
 //!
-//! Batches are inserted only if nothing but their segment has to change. They must have the leader
-//! epochs that this log has for their offsets, and agree with its transaction index. Neither log
-//! may have dropped a tombstone that concerns the other's records.
+//! The batches must agree with this log's leader epochs and its transaction index. Neither log may
+//! have dropped a tombstone that concerns the other's records.
 
 use std::io;
 use std::ops::Range;
@@ -21,6 +20,8 @@ use super::patch::{Fit, Patch, has_every_record};
 use super::reader::{PacedReader, failed, lock_files};
 use super::source::aborted_batches;
 use super::{RepairBatches, RepairError, finish_segment, max_patch_bytes, rewrite, scan};
+
+const OTHER_EPOCH: &str = "it has another leader epoch for their offsets";
 
 /// The gaps in the segment at `base`, and before it if it is the first. Reads the segment, unless
 /// it is known to have none. A corrupt segment is left to its repair.
@@ -64,12 +65,14 @@ pub fn store_lost_offsets(log: &PartitionLog) -> LocalBoxFuture<'_, Result<(), R
 #[derive(Default)]
 pub struct Insertion {
     batches: Vec<u8>,
+    /// The size of the batches that the log had already.
+    equal_bytes: usize,
 }
 
 impl Insertion {
-    /// Whether it holds as much memory as a repair may.
+    /// Whether it holds as much memory as a repair may, or has compared as much.
     pub fn is_full(&self, log: &PartitionLog) -> bool {
-        self.batches.len() >= max_patch_bytes(log)
+        self.batches.len().max(self.equal_bytes) >= max_patch_bytes(log)
     }
 
     /// Adds the source's next batches, unless the log has them already.
@@ -84,6 +87,7 @@ impl Insertion {
             return Err(Unfit("they lie below its start"));
         }
         if !batches.is_empty() && has_batches(log, read).await? {
+            self.equal_bytes += read.batches.len();
             return Ok(());
         }
         check(log, read, &batches).await?;
@@ -111,6 +115,7 @@ impl Insertion {
                     return Err(Unfit("their segment would be too large"));
                 }
                 let rest = self.batches.split_off(size);
+                restore_epochs(&reader, log, &self.batches, end).await?;
                 let patch = Patch {
                     bytes: position..position,
                     offsets: start..end,
@@ -119,10 +124,42 @@ impl Insertion {
                     dropped_tombstones_end: Offset::ZERO,
                 };
                 rewrite::replace(&mut reader, &[patch]).await?;
+                log.rewrite_epochs_file().await;
             }
             Ok(())
         })
     }
+}
+
+/// Adds the epochs that began within `batches`, which are about to fill a gap up to `end`. The
+/// insertion checkpoints them before it changes the segment.
+async fn restore_epochs(
+    reader: &PacedReader<'_>,
+    log: &PartitionLog,
+    batches: &[u8],
+    end: Offset,
+) -> Result<(), RepairError> {
+    let batches = split_batches(batches).map_while(Result::ok);
+    let starts = batches.filter_map(|it| Some((it.partition_leader_epoch()?, it.base_offset())));
+    let mut starts = Vec::from_iter(starts);
+    if !starts.is_sorted() {
+        return Err(Unfit(OTHER_EPOCH));
+    }
+    starts.retain(|(epoch, base)| Some(*epoch) != log.state().epoch_written_at(base.get()));
+    let Some(&(last, _)) = starts.last() else {
+        return Ok(());
+    };
+    let next = log.read_unconfirmed(end, log.log_end_offset(), 1).await;
+    reader.check_current()?;
+    let next = next.map_err(|error| failed(log.dir(), io::Error::other(error)))?;
+    let next = BatchView::parse(&next.to_bytes()).map(|it| it.0.partition_leader_epoch());
+    if next.ok().flatten() < Some(last) {
+        return Err(Unfit(OTHER_EPOCH));
+    }
+    for (epoch, base) in starts {
+        log.state_mut().begin_epoch_in_gap(epoch, base);
+    }
+    Ok(())
 }
 
 /// Whether the log has just these bytes, as after a crash that followed their insertion.
@@ -146,14 +183,19 @@ async fn check(
     read: &RepairBatches,
     batches: &[BatchView<'_>],
 ) -> Result<(), RepairError> {
+    // An old repair forgot the epochs that began in what it gave up. Only a read of committed batches
+    // has `aborted`.
+    let may_begin_epochs =
+        log.completeness.provenance.get() != Provenance::Marked && read.aborted.is_some();
     let mut end = Offset::ZERO;
     for batch in batches {
         if batch.verify_crc().is_err() || batch.base_offset() < end {
             return Err(Unfit("they are corrupt"));
         }
-        if batch.partition_leader_epoch() != log.state().epoch_written_at(batch.base_offset().get())
-        {
-            return Err(Unfit("it has another leader epoch for their offsets"));
+        let epoch = batch.partition_leader_epoch();
+        let known = log.state().epoch_written_at(batch.base_offset().get());
+        if epoch < known || epoch > known && !may_begin_epochs {
+            return Err(Unfit(OTHER_EPOCH));
         }
         if batch.is_control() {
             return Err(Unfit("they include a transaction marker"));

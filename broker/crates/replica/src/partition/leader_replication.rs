@@ -47,7 +47,10 @@ impl Partition {
         }
         let finding = inner.with_followers(reached.leader_epoch, |in_sync| {
             // The follower may have records that this log has lost.
+            let held = reached.log_start_offset..reached.log_end_offset;
             let is_needed = inner.log.completeness.is_backfilling.get()
+                || matches!(finding, Some(Divergence::Outdated { .. }))
+                    && inner.log.completeness.may_lose_copy(follower, held)
                 || reached.log_end_offset <= inner.log.log_start_offset()
                     && inner.is_start_in_doubt();
             if finding != Some(Divergence::Agreed) && is_needed {

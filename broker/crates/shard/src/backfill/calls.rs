@@ -22,6 +22,7 @@ pub(crate) struct CompareOffsets {
     pub(super) suspect_start: Option<Offset>,
     /// The epoch in which the caller leads, if it does.
     pub(super) leader_epoch: Option<LeaderEpoch>,
+    pub(super) phase: Phase,
 }
 
 impl Call for CompareOffsets {
@@ -41,6 +42,8 @@ pub(crate) struct ReplicaState {
     pub(super) is_compacted: bool,
     /// A gap in its log may be a loss that it has no list of.
     pub(super) has_suspect_gaps: bool,
+    /// Its log may have gaps that it has not looked for.
+    pub(super) has_unknown_gaps: bool,
     pub(super) end_offset: Option<Offset>,
     /// It is known to lack no record between its start and its end.
     pub(super) is_complete: bool,
@@ -81,17 +84,20 @@ impl ShardState {
             let needed_in = call.leader_epoch.filter(|_| !needed.is_empty());
             log.completeness.needed_in.set(needed_in);
         }
-        let backfill = self.backfills.get(id);
-        let may_have_unknown_gaps = !log.may_be_compacted()
-            && log.completeness.provenance.get() != Provenance::Marked
-            && log.state().gaps().end > log.log_start_offset();
+        // The caller is about to replace its log by this one, which must first take what it lacks.
+        if call.phase == Phase::Waiting && self.replicas.led(id).is_some() && has_unknown_gaps(&log)
+        {
+            self.backfills.search(&log);
+        }
+        let (backfill, has_unknown_gaps) = (self.backfills.get(id), has_unknown_gaps(&log));
         ReplicaState {
             phase: backfill
                 .as_ref()
                 .map_or(Phase::Settled, |it| it.phase.get()),
             has_suspect_gaps: (backfill.as_ref())
                 .is_some_and(|it| !it.suspect_gaps.borrow().is_empty()),
-            is_complete: !may_have_unknown_gaps && backfill.is_none_or(|it| it.wanted().is_empty()),
+            has_unknown_gaps,
+            is_complete: !has_unknown_gaps && backfill.is_none_or(|it| it.wanted().is_empty()),
             lost,
             is_damaged: log.is_corrupt() || self.replicas.damaged().contains(id),
             is_follower: self.replicas.led(id).is_none(),
@@ -137,6 +143,12 @@ impl ShardState {
     }
 }
 
+fn has_unknown_gaps(log: &PartitionLog) -> bool {
+    !log.may_be_compacted()
+        && log.completeness.provenance.get() == Provenance::Appended
+        && log.state().gaps().end > log.log_start_offset()
+}
+
 pub(super) fn lost_offsets(log: &PartitionLog) -> Vec<Range<Offset>> {
     log.completeness
         .lost
@@ -166,13 +178,13 @@ mod tests {
         let lost = json!([{"start": 4, "end": 5}]);
         assert_round_trip::<CompareOffsets>(&json!({
             "partition": {"topic_id": [1, 2], "partition": 3},
-            "lost": lost, "suspect_start": 6, "leader_epoch": 7,
+            "lost": lost, "suspect_start": 6, "leader_epoch": 7, "phase": "Asking",
         }));
         for phase in ["Asking", "Waiting", "Settled"] {
             assert_round_trip::<ReplicaState>(&json!({
                 "phase": phase, "lost": lost, "is_damaged": true, "is_compacted": false,
                 "is_complete": true, "accounts_for_start": false, "is_follower": true,
-                "end_offset": 8, "has_suspect_gaps": false,
+                "end_offset": 8, "has_suspect_gaps": false, "has_unknown_gaps": true,
             }));
         }
     }

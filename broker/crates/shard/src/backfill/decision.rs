@@ -1,5 +1,6 @@
 //! Decides what a replica does about batches that others have, and that it cannot insert. No I/O.
 
+use corelog_log::RepairError;
 use corelog_metadata::PartitionImage;
 use corelog_protocol::BrokerId;
 use corelog_replica::replication::ReplicaFault;
@@ -25,7 +26,10 @@ pub(super) fn decide(own: BrokerId, partition: &PartitionImage, sources: &[Sourc
         .find(|it| Some(it.route.broker) == partition.leader);
     let is_settled = |it: &Source| it.state.phase == Phase::Settled && !it.state.is_damaged;
     if let Some(leader) = leader.filter(|it| !it.unfit.is_empty()) {
-        return match (is_settled(leader), leader.state.is_complete) {
+        let has_taken_all = is_settled(leader) && !leader.state.has_unknown_gaps;
+        return match (has_taken_all, leader.state.is_complete) {
+            // A copy would need even more.
+            _ if matches!(leader.error, Some(RepairError::NoSpace(_))) => Decision::LeaveIsr,
             // The leader may still need this log.
             (false, _) => Decision::LeaveIsr,
             (true, true) => Decision::CopyAgain(ReplicaFault::Damaged),
@@ -96,6 +100,7 @@ mod tests {
                     is_complete,
                     ..ReplicaState::default()
                 },
+                is_old: false,
                 empty: OffsetRanges::default(),
                 unfit: OffsetRanges::default(),
                 is_too_short: false,
@@ -108,6 +113,13 @@ mod tests {
                 expected,
                 "{phase:?}, {partition:?}"
             );
+            if matches!(expected, CopyAgain(_)) {
+                sources[0].state.has_unknown_gaps = true;
+                assert_eq!(decide(own, &partition, &sources), LeaveIsr);
+                sources[0].state.has_unknown_gaps = false;
+                sources[0].error = Some(RepairError::NoSpace("0.log".into()));
+                assert_eq!(decide(own, &partition, &sources), LeaveIsr);
+            }
         }
     }
 }

@@ -15,6 +15,8 @@ use crate::state::ShardState;
 pub(super) struct Source {
     pub(super) route: RouteHint,
     pub(super) state: ReplicaState,
+    /// Its broker does not know the call, so `state` is a guess.
+    pub(super) is_old: bool,
     /// The offsets at which its compacted log has no batch. It may have copied that gap from here.
     pub(super) empty: OffsetRanges,
     /// The offsets for which it has batches that could not be inserted.
@@ -44,9 +46,12 @@ impl Backfill {
             lost: lost_offsets(&self.log),
             suspect_start: self.log.completeness.suspect_start.get(),
             leader_epoch: shard.replicas.led(self.log.id()).map(|(_, epoch)| epoch),
+            phase: self.phase.get(),
         };
-        let state = match shard.call(route, &call, shard.repair_call_timeout()).await {
-            Err(error) if error.is_unknown_call() => ReplicaState {
+        let response = shard.call(route, &call, shard.repair_call_timeout()).await;
+        let is_old = response.as_ref().is_err_and(|it| it.is_unknown_call());
+        let state = match response {
+            _ if is_old => ReplicaState {
                 // Retention is the likelier cause, unless this log is known to have been changed.
                 accounts_for_start: is_unmarked(&self.log).then_some(false),
                 ..ReplicaState::default()
@@ -56,6 +61,7 @@ impl Backfill {
         Some(Source {
             route,
             state,
+            is_old,
             empty: OffsetRanges::default(),
             unfit: OffsetRanges::default(),
             is_too_short: false,
@@ -117,8 +123,11 @@ impl Backfill {
         let (log, mut from) = (&self.log, offsets.start);
         while from < offsets.end && !insertion.is_full(log) {
             let read = shard.fetch_for_repair(source.route, log.id(), from..offsets.end, false);
+            let is_past_end = source.state.end_offset.is_some_and(|end| from > end);
             let read = match read.await {
-                Ok(None) if !source.state.is_damaged => return Err(RepairError::Interrupted),
+                Ok(None) if !source.state.is_damaged && !is_past_end => {
+                    return Err(RepairError::Interrupted);
+                }
                 Err(error) if !error.is_unknown_call() => return Err(RepairError::Interrupted),
                 read => read.ok().flatten(),
             };

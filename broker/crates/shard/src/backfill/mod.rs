@@ -89,13 +89,21 @@ impl Backfills {
         if completeness.provenance.get() == Provenance::RepairedWithoutMark
             || is_unmarked && !log.may_be_compacted()
         {
-            let with_gaps = log.log_start_offset()..log.state().gaps().end;
-            backfill.suspect_gaps.borrow_mut().insert(with_gaps);
+            backfill.suspect_all_gaps();
         }
         let wanted = backfill.wanted();
         if !wanted.is_empty() {
             completeness.withheld.replace(wanted);
             backfill.is_paused.set(true);
+            backfill.set_phase(Phase::Asking);
+        }
+    }
+
+    /// Has all gaps of a log compared now, rather than when the scrub finds them.
+    fn search(&self, log: &Rc<PartitionLog>) {
+        if let Some(backfill) = self.begin(log) {
+            (log.completeness.provenance).set(Provenance::RepairedWithoutMark);
+            backfill.suspect_all_gaps();
             backfill.set_phase(Phase::Asking);
         }
     }
@@ -106,7 +114,6 @@ impl Backfills {
             && let Some(backfill) = self.begin(log)
         {
             let mut suspect = backfill.suspect_gaps.borrow_mut();
-            // The next scrub finds the others again.
             let room = MAX_RANGES.saturating_sub(suspect.iter().len());
             suspect.extend(gaps.into_iter().take(room));
         }
@@ -198,6 +205,11 @@ impl Backfill {
         suspect_start.update(|it| it.filter(|it| *it == start));
         wanted.extend(suspect_start.get().map(|start| Offset::ZERO..start));
         wanted
+    }
+
+    fn suspect_all_gaps(&self) {
+        let with_gaps = self.log.log_start_offset()..self.log.state().gaps().end;
+        self.suspect_gaps.borrow_mut().insert(with_gaps);
     }
 
     /// The log now has all that any replica has of these offsets.

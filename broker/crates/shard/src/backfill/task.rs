@@ -136,8 +136,10 @@ impl Task {
         let is_current = self
             .partition()
             .is_some_and(|it| it.leader_epoch == partition.leader_epoch);
+        // A replica that goes to quarantine is closed before its log.
+        let is_open = backfill.log.is_open() && shard.replicas.get_open(id).is_some();
         // The next round follows at once, and tells the other replicas what is still lost.
-        if !is_current || wanted != asked || !backfill.log.is_open() {
+        if !is_current || wanted != asked || !is_open {
             if wanted != asked {
                 backfill.set_phase(Phase::Asking);
             }
@@ -156,11 +158,12 @@ impl Task {
                 && partition.in_sync_replicas.iter().all(has_answered)
                 && (all_answered || self.began.elapsed() >= ABSENT_REPLICA_WAIT));
 
-        backfill
-            .log
-            .completeness
-            .has_absent_replica
-            .set(!all_answered);
+        let absent = partition.replicas.iter().filter(|it| !has_answered(it));
+        let old_holders = sources
+            .iter()
+            .filter(|it| it.is_old && !it.unfit.is_empty());
+        let unaware = absent.copied().chain(old_holders.map(|it| it.route.broker));
+        (backfill.log.completeness.unaware_replicas).replace(unaware.collect());
         let decision = decide(own, &partition, &sources);
         let mut withheld = OffsetRanges::default();
         if decision != Decision::Serve {

@@ -75,6 +75,18 @@ impl LogState {
         }
     }
 
+    /// Has `epoch` begin at `offset`, unless it has begun by then. `offset` must lie in a gap, and the
+    /// batch after that gap must not have an earlier epoch.
+    pub fn begin_epoch_in_gap(&mut self, epoch: LeaderEpoch, offset: Offset) {
+        if self.epoch_written_at(offset.get()) < Some(epoch) {
+            self.change_epochs(|all| {
+                all.retain(|it| it.1 < offset || it.0 > epoch);
+                all.insert(all.partition_point(|it| it.0 < epoch), (epoch, offset));
+            });
+            self.include_in_checkpoint();
+        }
+    }
+
     /// Removes the epochs that start at or after `offset`.
     pub(crate) fn truncate_epochs_from(&mut self, offset: Offset) {
         if self.last_epoch.1 >= offset {

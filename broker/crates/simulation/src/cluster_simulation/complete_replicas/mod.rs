@@ -23,6 +23,7 @@ use offline_repair::Trace;
 fn in_sync_replicas_hold_every_record() {
     let run = |seed| match seed % 5 {
         0 | 1 => run_repairs(seed, Trace::Mark),
+        2 if seed % 2 == 1 => run_repairs(seed, Trace::Checkpoint),
         2 => run_repairs(seed, Trace::Quarantine),
         3 => run_repairs(seed, Trace::Nothing),
         _ => run_recreations(seed),

@@ -26,7 +26,9 @@ pub(super) enum Trace {
     Mark,
     /// A released build wrote no mark, but left a directory in the quarantine.
     Quarantine,
-    /// The operator has deleted that directory.
+    /// The operator has deleted that directory. The checkpoint says that tombstones were dropped.
+    Checkpoint,
+    /// It does not say so, as for a log that had only one segment.
     Nothing,
 }
 
@@ -103,7 +105,7 @@ impl StoppedLog<'_> {
         for directory in [&self.directory(), Path::new("journal")] {
             self.copy_back(&root.join(directory), directory);
         }
-        if trace != Trace::Nothing {
+        if matches!(trace, Trace::Mark | Trace::Quarantine) {
             // The command takes the name from the real clock.
             let kept = Path::new(QUARANTINE).join(format!("{name}-{}", unix_millis()));
             for entry in fs::read_dir(quarantine).into_iter().flatten() {
@@ -111,13 +113,13 @@ impl StoppedLog<'_> {
             }
         }
         if trace != Trace::Mark {
-            self.leave_as_released();
+            self.leave_as_released(trace);
         }
         Ok(())
     }
 
     /// Released builds wrote no mark, and took the log's start and epochs from what was left.
-    fn leave_as_released(&self) {
+    fn leave_as_released(&self, trace: Trace) {
         let (disk, mark) = (self.disk(), self.directory().join(MARK));
         if disk.contents(&mark).is_some() {
             disk.lose(&mark).unwrap();
@@ -138,8 +140,13 @@ impl StoppedLog<'_> {
             if let Some(mut place) = place.filter(|it| it.applied_sequence == u64::MAX) {
                 place.log_start = place.log_start.max(self.segments()[0].0);
                 place.epochs.clone_from(&epochs);
-                let bytes = Checkpoint::accept(&bytes, id, &place).unwrap();
-                disk.put(&file, &bytes).unwrap();
+                let dropped_end = match trace {
+                    Trace::Nothing => Offset::ZERO,
+                    _ => place.segment_base,
+                };
+                let bytes =
+                    Checkpoint::accept_with_dropped_tombstones(&bytes, id, &place, dropped_end);
+                disk.put(&file, &bytes.unwrap()).unwrap();
             }
         }
     }

@@ -59,7 +59,8 @@ struct Story<'a> {
 }
 
 pub(super) async fn run(cluster: &Rc<Cluster>, trace: Trace) {
-    let is_compacted = trace != Trace::Nothing && once_in(4);
+    let has_directory = matches!(trace, Trace::Mark | Trace::Quarantine);
+    let is_compacted = has_directory && once_in(4);
     let (name, configs) = match is_compacted {
         true => ("compacted", &admin::COMPACTED[..]),
         false => ("lasting-sync", &[][..]),
@@ -72,7 +73,7 @@ pub(super) async fn run(cluster: &Rc<Cluster>, trace: Trace) {
         id: (image.topic(name).unwrap().id, PartitionIndex::ZERO),
         trace,
         is_compacted,
-        has_transactions: trace != Trace::Nothing && !is_compacted && once_in(3),
+        has_transactions: has_directory && !is_compacted && once_in(3),
     };
     let _clients = story.start_clients();
     for _ in 0..pick(&[1, 1, 1, 1, 2]) {
@@ -181,7 +182,7 @@ impl Story<'_> {
         if is_alone || trace != Trace::Nothing {
             kinds.extend([Damage::OldestSegments, Damage::End]);
         }
-        if trace == Trace::Quarantine && nodes.len() == cluster.plan.nodes {
+        if trace != Trace::Mark && nodes.len() == cluster.plan.nodes {
             let spared = pick(&[Damage::OldestSegments, Damage::End]);
             kinds.retain(|it| *it != spared);
         }

@@ -66,3 +66,26 @@ fn an_empty_copy_forgets_what_an_earlier_leader_had_dropped() {
         assert_eq!(append(&rig, batch_of_three(0, 0), 5).await, 5);
     });
 }
+
+#[test]
+fn a_follower_keeps_its_log_until_it_knows_what_the_leader_has_lost() {
+    lead(LeadershipOrigin::Transferred, async |leader| {
+        leader.commit(produce(9)).await;
+        let log = &leader.partition().inner.log;
+        log.note_dropped_tombstones(Offset::new(8));
+        (log.completeness.lost.borrow_mut()).insert(Offset::new(2)..Offset::new(4));
+        log.completeness.unaware_replicas.replace(vec![FIRST]);
+        let is_reset = |follower, end| {
+            let position = FollowerPosition {
+                reached: reached(end),
+                last_epoch: Some(EPOCH),
+                dropped_tombstones_end: Offset::ZERO,
+            };
+            let checked = leader.partition().check_divergence(follower, 0, &position);
+            checked.is_ok_and(|it| matches!(it.finding, Divergence::Outdated { .. }))
+        };
+        assert!(!is_reset(FIRST, 5));
+        assert!(is_reset(FIRST, 2));
+        assert!(is_reset(SECOND, 5));
+    });
+}
