@@ -41,8 +41,8 @@ pub(super) fn damage(site: &Site, topic: &str) {
 }
 
 /// Does all that `log verify` prints, and all that the repairs print, until no new advice comes.
-fn verify_and_repair(site: &Site) {
-    let verify = format!("log verify {}", site.cluster.data_dir(3).display());
+pub(super) fn verify_and_repair(site: &Site, id: i32) {
+    let verify = format!("log verify {}", site.cluster.data_dir(id).display());
     let (is_intact, mut printed) = site.output(&verify);
     assert!(!is_intact, "{printed}");
     for line in printed
@@ -71,7 +71,7 @@ fn repair_segments(replicas: [i32; 3], stopped: &[i32]) {
     site.produce("other", 100..140);
     site.stop(stopped);
     DAMAGED.split(' ').for_each(|it| damage(&site, it));
-    verify_and_repair(&site);
+    verify_and_repair(&site, 3);
     site.cluster.run(stopped);
     site.assert_all_hold(DAMAGED, &[3, 2, 1], 0..70);
 }
@@ -105,7 +105,7 @@ fn repair_after_a_crash(damage: impl Fn(&Path)) {
     site.produce("led followed", 0..30);
     site.kill(&ALL);
     damage(&site.cluster.data_dir(3).join("journal"));
-    verify_and_repair(&site);
+    verify_and_repair(&site, 3);
     site.cluster.run(&ALL);
     site.assert_all_hold("led followed", &[3, 2, 1], 0..30);
 }
@@ -184,7 +184,7 @@ fn repairing_the_only_replica_gives_up_only_what_is_unreadable() {
         let bytes = Vec::from_iter(segments.iter().flat_map(|it| fs::read(it).unwrap()));
         (topic, numbers_in(&String::from_utf8_lossy(&bytes)))
     }));
-    verify_and_repair(&site);
+    verify_and_repair(&site, 3);
     site.cluster.run(&[3]);
     for (topic, numbers) in left {
         assert_eq!(site.read(topic), numbers, "{topic}");

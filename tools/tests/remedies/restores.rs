@@ -1,12 +1,16 @@
 //! The remedies for a store that has more than its cluster.
 
 use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
 
 use corelog_protocol::Offset;
 use corelog_remote::ClusterSnapshot;
 
+use super::damaged_logs::with_extension;
 use super::objects::{Store, TIERED, back_up, free_disks, upload};
 use super::site::*;
+use crate::prerequisites::run_or_skip;
 
 /// All brokers are down, and have returned to a backup. Since that, the store has got the records of
 /// `orders` up to 90, those of `table` up to 5, and the topic `unknown`.
@@ -56,6 +60,66 @@ fn a_takeover_and_the_deletion_of_an_unknown_log_follow_the_saving_of_their_reco
     site.assert_reads("orders-later", 0..90);
     site.assert_reads("table-later", 0..5);
     site.assert_reads("unknown-saved", 0..3);
+}
+
+/// Files that the store refuses to delete until this is dropped.
+struct Undeletable(Vec<PathBuf>);
+
+impl Undeletable {
+    fn new(files: Vec<PathBuf>) -> Option<Self> {
+        run_or_skip(Command::new("chattr").arg("+i").args(&files)).map(|()| Self(files))
+    }
+}
+
+impl Drop for Undeletable {
+    fn drop(&mut self) {
+        drop(Command::new("chattr").arg("-i").args(&self.0).status());
+    }
+}
+
+#[test]
+fn what_a_takeover_may_not_delete_is_moved_away_or_deleted_later() {
+    let (store, mut site) = gone_back();
+    let backup = files_in(&store.of_cluster().join("compacted")).remove(0);
+    let others = files_in(&backup.join("0"));
+    let lease = with_extension(&store.of_cluster().join("lease"), "json").remove(0);
+    let marker = lease.with_extension("conflict");
+    fs::copy(lease, &marker).unwrap();
+    let Some(refusal) = Undeletable::new(others.clone()) else {
+        return;
+    };
+    let marker_refusal = Undeletable::new(vec![marker.clone()]).unwrap();
+    site.cluster.run(&ALL);
+    let advice = site.until_reported("To take over");
+    save(&store, &site, &advice, "orders");
+    save(&store, &site, &advice, "table");
+    site.run(&command_in(&advice, "config set"));
+    let logs = || ALL.map(|it| site.cluster.broker(it).stderr_text()).concat();
+    let words = "move the other cluster's files below ";
+    assert_eq!(
+        store.path(word_after(&line_with(words, logs), words)),
+        backup
+    );
+    drop(refusal);
+    for file in others {
+        let aside = site.aside(file.file_name().unwrap().to_str().unwrap());
+        // The leader may be faster, now that it may delete.
+        assert!(fs::rename(&file, aside).is_ok() || !file.exists());
+    }
+    let key = marker.strip_prefix(store.path("")).unwrap();
+    site.until_reported(&format!("let the brokers delete {}", key.display()));
+    drop(marker_refusal);
+    corelog_harness::until(|| !marker.exists());
+    upload(&site, "orders", 80..85);
+    back_up(&site, 2..4);
+    site.repeat(&format!(
+        "remote restore {} --topic table --as copy",
+        store.url()
+    ));
+    site.assert_reads("copy", 0..4);
+    site.assert_reads("orders", 0..85);
+    site.assert_reads("orders-later", 0..90);
+    site.assert_reads("table-later", 0..5);
 }
 
 /// Starts a cluster that no lease tells that it has gone back, and gives it records to upload.

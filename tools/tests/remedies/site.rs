@@ -191,10 +191,9 @@ impl Site {
     /// Follows the advice for what broker `id` has of `topic` in quarantine. Returns the topic's
     /// records after that, sorted.
     pub(super) fn empty_quarantine(&self, id: i32, topic: &str) -> Vec<u32> {
-        let advice = self.until_printed(
-            "cluster describe",
-            &format!("broker {id} keeps directories"),
-        );
+        let words = format!("broker {id} keeps directories");
+        let findings = self.until_printed("cluster describe", &words);
+        let (_, advice) = findings.split_once(&words).unwrap();
         assert!(advice.contains("produce again what the topic lacks, then remove the directory"));
         for folder in files_in(&self.cluster.data_dir(id).join("quarantine")) {
             let name = folder.file_name().unwrap().to_str().unwrap();
@@ -271,7 +270,7 @@ fn until_text(words: &str, read: impl Fn() -> String) -> String {
 }
 
 #[track_caller]
-fn line_with(words: &str, read: impl Fn() -> String) -> String {
+pub(super) fn line_with(words: &str, read: impl Fn() -> String) -> String {
     let text = until_text(words, read);
     text.lines()
         .find(|it| it.contains(words))

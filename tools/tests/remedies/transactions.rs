@@ -8,7 +8,7 @@ use corelog_client::{Producer, ProducerRecord};
 use super::site::*;
 use crate::harness::console::Console;
 
-fn begin(site: &Site, id: &str, number: u32) -> Producer {
+pub(super) fn begin(site: &Site, id: &str, number: u32) -> Producer {
     let config = site
         .config()
         .set("transactional.id", id)
