@@ -31,8 +31,11 @@ async fn append(log: Rc<PartitionLog>, batches: i64) {
 
 #[test]
 fn the_log_start_offset_advances_while_appends_are_queued() {
-    // In some runs the producer is waiting for an allocation at that moment.
-    assert!((1..20).any(advance_the_log_start_offset_under_load));
+    // Every run must advance it early and durably. But no load keeps the queue filled, because the
+    // producer also waits for disk space: in about half of the runs it does so at that moment. With
+    // the fault, the queue would be empty in all of them.
+    let queued = (1..=8).filter(|seed| advance_the_log_start_offset_under_load(*seed));
+    assert!(queued.count() >= 2);
 }
 
 /// Returns whether appends were queued when it had advanced.

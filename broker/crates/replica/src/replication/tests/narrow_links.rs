@@ -72,8 +72,9 @@ fn without_producers_a_copy_takes_the_whole_link() {
     });
 }
 
-/// Scenario: a burst has left 3.5 MB on the in-sync stream. The frame that is being sent has less
-/// than 2 MiB, so it ends within 5.3 s. A further replica batch would take 2.5 s.
+/// Scenario: a burst has left 3.5 MB on the in-sync stream. A frame takes replica batches of up to
+/// 1 MiB until it has as much. So the one that is being sent has less than 2 MiB, and ends within
+/// 5.3 s. A further replica batch would take 2.5 s.
 #[test]
 fn a_record_waits_for_only_one_frame_of_another_partition() {
     for seed in 0..12 {
