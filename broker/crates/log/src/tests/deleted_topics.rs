@@ -163,8 +163,8 @@ fn the_files_put_no_pressure_on_other_data() {
     simulator.run(async {
         let shard = with_records(&storage).await;
         delete(shard.clone()).await;
-        disk.leave_room(Some(1 << 30));
-        disk.leave_room(storage.disk_used_bytes().map(|used| used / 4));
+        disk.leave_room(Some(0));
+        disk.leave_room(Some(storage.free_space().unwrap().total_bytes / 4));
         assert!(shard.disk_use().pressure() < storage.disk_use().pressure());
     });
 }

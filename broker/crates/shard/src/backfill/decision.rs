@@ -28,11 +28,11 @@ pub(super) fn decide(own: BrokerId, partition: &PartitionImage, sources: &[Sourc
     if let Some(leader) = leader.filter(|it| !it.unfit.is_empty()) {
         let has_taken_all = is_settled(leader) && !leader.state.has_unknown_gaps;
         return match (has_taken_all, leader.state.is_complete) {
-            // A copy would need even more.
-            _ if matches!(leader.error, Some(RepairError::NoSpace(_))) => Decision::LeaveIsr,
             // The leader may still need this log.
             (false, _) => Decision::LeaveIsr,
             (true, true) => Decision::CopyAgain(ReplicaFault::Damaged),
+            // The old log would stay in quarantine, so a copy would need even more.
+            _ if matches!(leader.error, Some(RepairError::NoSpace(_))) => Decision::LeaveIsr,
             (true, false) => Decision::CopyAgain(ReplicaFault::Diverged),
         };
     }
@@ -113,7 +113,7 @@ mod tests {
                 expected,
                 "{phase:?}, {partition:?}"
             );
-            if matches!(expected, CopyAgain(_)) {
+            if expected == CopyAgain(ReplicaFault::Diverged) {
                 sources[0].state.has_unknown_gaps = true;
                 assert_eq!(decide(own, &partition, &sources), LeaveIsr);
                 sources[0].state.has_unknown_gaps = false;

@@ -46,6 +46,8 @@ pub(super) struct Backfills {
 struct Backfill {
     log: Rc<PartitionLog>,
     suspect_gaps: RefCell<OffsetRanges>,
+    /// `suspect_gaps` is the whole range that may have gaps, until the task has found them.
+    is_search_due: Cell<bool>,
     phase: Cell<Phase>,
     /// The replica does not follow, so it cannot join the ISR.
     is_paused: Cell<bool>,
@@ -159,6 +161,7 @@ impl Backfills {
         let backfill = Rc::new(Backfill {
             log: Rc::clone(log),
             suspect_gaps: RefCell::default(),
+            is_search_due: Cell::default(),
             phase: Cell::default(),
             is_paused: Cell::default(),
             has_task: Cell::default(),
@@ -210,6 +213,7 @@ impl Backfill {
     fn suspect_all_gaps(&self) {
         let with_gaps = self.log.log_start_offset()..self.log.state().gaps().end;
         self.suspect_gaps.borrow_mut().insert(with_gaps);
+        self.is_search_due.set(true);
     }
 
     /// The log now has all that any replica has of these offsets.

@@ -41,9 +41,6 @@ struct Task {
 
 pub(super) async fn run(shard: Rc<ShardState>, backfill: Rc<Backfill>) {
     let log = &backfill.log;
-    if is_unmarked(log) && !log.may_be_compacted() {
-        backfill.narrow_suspect_gaps().await;
-    }
     let mut task = Task {
         shard: Rc::clone(&shard),
         backfill: Rc::clone(&backfill),
@@ -53,6 +50,9 @@ pub(super) async fn run(shard: Rc<ShardState>, backfill: Rc<Backfill>) {
     };
     let mut backoff = BACKOFF;
     while log.is_open() && !log.is_going_away() {
+        if backfill.is_search_due.take() && !log.may_be_compacted() {
+            backfill.narrow_suspect_gaps().await;
+        }
         let before = task.circumstances();
         task.store().await;
         task.round().await;
@@ -345,6 +345,9 @@ impl Task {
         };
         let effect = match decision {
             Decision::Serve => "Consumers skip them",
+            Decision::Wait if holder.is_some_and(|it| it.is_old) => {
+                "Consumers wait for them until that broker leads: upgrade it next"
+            }
             Decision::Wait => "Consumers wait for them until that broker leads",
             Decision::LeaveIsr => "This replica leaves the ISR",
             Decision::CopyAgain(_) => "This replica is copied again",

@@ -126,6 +126,9 @@ impl StoppedLog<'_> {
         }
         let mut epochs = Vec::from_iter(self.batches().iter().map(|it| (it.epoch, it.base_offset)));
         epochs.dedup_by_key(|it| it.0);
+        // No release left such a gap without a trace, and startup takes it for corruption.
+        let has_gap_between_segments =
+            (self.batches().windows(2)).any(|it| it[0].next_offset < it[1].segment);
         let (topic_id, partition) = self.id;
         let id = TopicPartition {
             topic_id,
@@ -141,7 +144,7 @@ impl StoppedLog<'_> {
                 place.log_start = place.log_start.max(self.segments()[0].0);
                 place.epochs.clone_from(&epochs);
                 let dropped_end = match trace {
-                    Trace::Nothing => Offset::ZERO,
+                    Trace::Nothing if !has_gap_between_segments => Offset::ZERO,
                     _ => place.segment_base,
                 };
                 let bytes =

@@ -69,7 +69,7 @@ fn an_empty_copy_forgets_what_an_earlier_leader_had_dropped() {
 
 #[test]
 fn a_follower_keeps_its_log_until_it_knows_what_the_leader_has_lost() {
-    lead(LeadershipOrigin::Transferred, async |leader| {
+    lead(LeadershipOrigin::Uncontested, async |leader| {
         leader.commit(produce(9)).await;
         let log = &leader.partition().inner.log;
         log.note_dropped_tombstones(Offset::new(8));
