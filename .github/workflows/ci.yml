@@ -22,13 +22,13 @@ jobs:
           # Released commits are what the interfaces are compared with.
           fetch-depth: 0
           persist-credentials: false
-      - name: Install Rust, and what optional steps need
+      - name: Install what optional suites need
         run: |
-          rustup toolchain install
           sudo apt-get update
           sudo apt-get install --yes kcat
-      - name: Run as root, so that the tests with loop devices run too
-        run: sudo env CI=true "PATH=$PATH" "RUSTUP_HOME=$HOME/.rustup" .ci/run
+      - uses: ./.github/actions/suites
+        with:
+          command: .ci/run
 
   docker:
     runs-on: ubuntu-24.04

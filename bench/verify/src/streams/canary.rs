@@ -13,7 +13,7 @@ pub(super) fn plant_if_named() -> Result<()> {
         "unchanged-offsets-not-sent" => Canary::UnchangedOffsetsNotSent,
         "restore-ends-at-last-stable-offset" => Canary::RestoreEndsAtLastStableOffset,
         _ => bail!(
-            "{VARIABLE}: there is no canary (deliberate bug) named {name}; .ci/nightly lists them"
+            "{VARIABLE}: there is no canary (deliberate bug) named {name}; .ci/suites.toml lists them"
         ),
     });
     Ok(())

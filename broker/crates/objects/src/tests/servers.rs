@@ -1,4 +1,7 @@
 //! Against real servers. Each has one test, because it takes seconds to start.
+//!
+//! The servers are large downloads, so these tests skip without them even under `CI=true`.
+//! `.ci/nightly stores` installs them, and does not pass unless each test has run.
 
 use std::time::Duration;
 
