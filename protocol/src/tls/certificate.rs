@@ -10,7 +10,9 @@ use rustls::client::verify_server_name;
 use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm, UnixTime};
 use rustls::server::ParsedCertificate;
 use x509_parser::oid_registry::OID_X509_EXT_NAME_CONSTRAINTS;
-use x509_parser::prelude::{GeneralName, ParsedExtension, X509Certificate, X509Error, X509Version};
+use x509_parser::prelude::{
+    GeneralName, NSCertType, ParsedExtension, X509Certificate, X509Error, X509Version,
+};
 
 use super::{KeyFileError, provider};
 
@@ -37,6 +39,8 @@ pub struct Certificate {
     pub(super) has_unknown_critical_extension: bool,
     pub(super) is_for_clients: bool,
     pub(super) is_for_servers: bool,
+    /// An obsolete extension, which OpenSSL and Java still check.
+    netscape_type: Option<NSCertType>,
     /// The most specific common name, unless subjectAltName has a DNS name (RFC 2818, section 3.1).
     host: Option<String>,
 }
@@ -80,7 +84,14 @@ impl Certificate {
             .last()
             .filter(|_| lacks_dns_name);
         let mut critical = parsed.iter_extensions().filter(|it| it.critical);
+        let netscape_type = parsed
+            .iter_extensions()
+            .find_map(|it| match it.parsed_extension() {
+                ParsedExtension::NSCertType(it) => Some(*it),
+                _ => None,
+            });
         Self {
+            netscape_type,
             der: parsed.as_raw().to_vec().into(),
             name: parsed.subject.to_string(),
             validity: parsed.validity.not_before.timestamp()
@@ -142,14 +153,14 @@ impl Certificate {
         }))
     }
 
-    /// Whether its key usage and extended key usage let a server sign handshakes.
+    /// Whether its extensions let a server sign handshakes.
     pub fn is_for_servers(&self) -> bool {
-        self.is_for_servers
+        self.is_for_servers && self.netscape_type.is_none_or(|it| it.ssl_server())
     }
 
-    /// Whether its key usage and extended key usage let a client sign handshakes.
+    /// Whether its extensions let a client sign handshakes.
     pub fn is_for_clients(&self) -> bool {
-        self.is_for_clients
+        self.is_for_clients && self.netscape_type.is_none_or(|it| it.ssl_client())
     }
 
     /// Whether Java's clients accept it for `host`.

@@ -98,7 +98,8 @@ impl RenewalChecks {
             return None;
         };
         Some(format!(
-            "is no longer valid for {purpose}: issue it with the key usages digitalSignature and {usage}"
+            "is no longer valid for {purpose}: issue it with the key usages digitalSignature and {usage}, \
+             and without nsCertType"
         ))
     }
 

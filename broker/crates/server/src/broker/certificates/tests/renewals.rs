@@ -101,6 +101,13 @@ fn the_key_usages_that_are_needed_are_kept() {
         let new = issue(&params, &root);
         assert_renewal(settings, [&old, &trusted], [&new, &trusted], words);
     }
+    for (bits, words) in [([6, 0x40], None), ([7, 0x80], Some("nsCertType"))] {
+        let (mut params, oid) = (naming("a"), [2, 16, 840, 1, 113_730, 1, 1]);
+        let bit_string = [[3, 2], bits].concat();
+        params.custom_extensions = vec![rcgen::CustomExtension::from_oid_content(&oid, bit_string)];
+        let new = issue(&params, &root);
+        assert_renewal(ALONE, [&old, &trusted], [&new, &trusted], words);
+    }
 }
 
 #[test]
