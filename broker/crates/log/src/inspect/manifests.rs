@@ -61,4 +61,15 @@ impl SegmentManifest {
         }
         Ok(checkpoint.encode())
     }
+
+    /// Like [`SegmentManifest::reset`], for a log that lists its lost offsets. It assumes nothing
+    /// about tombstones, so that other replicas can fill the gaps.
+    #[doc(hidden)]
+    pub fn forget(bytes: &[u8], id: TopicPartition) -> Result<Vec<u8>, String> {
+        let mut checkpoint = Checkpoint::decode(bytes)?;
+        if let Some(start) = checkpoint.partitions.get_mut(&id) {
+            start.manifest = None;
+        }
+        Ok(checkpoint.encode())
+    }
 }

@@ -93,7 +93,7 @@ impl Checkpoints {
         id: TopicPartition,
         quarantine: &Quarantine,
     ) -> anyhow::Result<()> {
-        self.rewrite(id, quarantine, |bytes| SegmentManifest::reset(bytes, id))
+        self.rewrite(id, quarantine, |bytes| SegmentManifest::forget(bytes, id))
     }
 
     fn rewrite(
