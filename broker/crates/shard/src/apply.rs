@@ -309,7 +309,12 @@ impl ShardState {
                 self.replicas.deferred_opens().record(owned.id, found);
                 self.offline(
                     owned,
-                    "a deleted topic of this name still has its folder; it is opened once that is removed",
+                    &format!(
+                        "a deleted topic of this name still has its folder; it is opened once that is \
+                         removed. If you put data/{} back, move it out of the data directory: a \
+                         restart would delete it",
+                        owned.directory()
+                    ),
                 )
             }
             // For a new partition, that shard may be removing the old directory right now.
