@@ -113,6 +113,38 @@ lengths! {
     Option<&'a [u8]>, 4, nullable_slice, nullable_bytes, Option::is_none;
 }
 
+/// Owned text, for a row that is added to a released struct without a lifetime.
+macro_rules! owned {
+    ($($type:ty, $borrowed:ty, $own:expr, $borrow:path;)*) => {$(
+        impl Field<'_> for $type {
+            #[inline]
+            fn min_encoded_bytes(version: i16, flexible: bool) -> usize {
+                <$borrowed>::min_encoded_bytes(version, flexible)
+            }
+
+            #[inline]
+            fn read(reader: &mut Reader<'_>, name: &'static str, version: i16) -> Result<Self, ReadError> {
+                <$borrowed>::read(reader, name, version).map($own)
+            }
+
+            #[inline]
+            fn write(&self, writer: &mut Writer, name: &'static str, version: i16) -> Result<(), WriteError> {
+                $borrow(self).write(writer, name, version)
+            }
+
+            #[inline]
+            fn is_null(&self) -> bool {
+                $borrow(self).is_null()
+            }
+        }
+    )*};
+}
+
+owned! {
+    String, &str, str::to_owned, String::as_str;
+    Option<String>, Option<&str>, |text| text.map(str::to_owned), Option::as_deref;
+}
+
 /// Record batches in a response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Records<'a> {

@@ -13,6 +13,8 @@
 mod field;
 #[cfg(test)]
 pub(super) mod sample;
+#[cfg(test)]
+mod tests;
 
 use bytes::Bytes;
 
@@ -62,25 +64,39 @@ pub trait KafkaMessage<'a>: Sized {
 ///
 /// A struct that `streams` one of its arrays can also be read and written one element at a time,
 /// without a `Vec`.
+///
+/// A row that begins with `+` was added after the struct's release, so it is no field of the
+/// struct. It is dropped when read, and written as its default: released programs thus keep working
+/// in every version that `KafkaApi` lists. [`message!`] declares a working struct that has it.
 macro_rules! fields {
     ($(
         $(#[$attribute:meta])*
         pub struct $name:ident $(<$life:lifetime>)? $(streams $array:ident: $element:ty)? {
-            $($field:ident: $type:ty [$($versions:tt)*]
+            $($($field:ident)? $(+ $added:ident)?: $type:ty [$($versions:tt)*]
                 $(null [$($nullable:tt)*])? $(= $default:literal)? $(tag $tag:literal)?;)*
         }
     )*) => {$(
+        fields!(@struct $(#[$attribute])* $name [$($life)?] [$($array: $element)?] {
+            $([$($field)?] [$($added)?] $type = fields!(@default $($default)?),
+                [$($versions)*] [$([$($nullable)*])?] $($tag)?;)*
+        });
+    )*};
+
+    (@struct $(#[$attribute:meta])* $name:ident [$($life:lifetime)?] $streams:tt {
+        $([$($field:ident)?] [$($added:ident)?] $type:ty = $default:expr,
+            $versions:tt $nullable:tt $($tag:literal)?;)*
+    }) => {
         $(#[$attribute])*
         #[derive(Clone, PartialEq)]
         pub struct $name $(<$life>)? {
-            $(pub $field: $type,)*
+            $($(pub $field: $type,)?)*
         }
 
         impl $(<$life>)? std::fmt::Debug for $name $(<$life>)? {
             #[inline]
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
                 f.debug_struct(stringify!($name))
-                    $(.field(stringify!($field), fields!(@debug $field, &self.$field)))*
+                    $($(.field(stringify!($field), fields!(@debug $field, &self.$field)))?)*
                     .finish()
             }
         }
@@ -89,31 +105,50 @@ macro_rules! fields {
             #[inline]
             fn default() -> Self {
                 Self {
-                    $($field: fields!(@default $($default)?),)*
+                    $($($field: $default,)?)*
                 }
             }
         }
 
         fields!(@field [$($life)?] $name {
-            $($field: $type [$($versions)*] $(null [$($nullable)*])? $(tag $tag)?;)*
+            $($($field)? $([$added: $type = $default])?: $type, $versions $nullable $(tag $tag)?;)*
         });
 
-        fields!(@streams [$($array: $element)?] [$($life)?] $name {
-            $($field [$($versions)*] [$([$($nullable)*])?] $(tag $tag)?;)*
+        fields!(@streams $streams [$($life)?] $name {
+            $($($field)? $([$added: $type = $default])? $versions $nullable $(tag $tag)?;)*
         });
 
         #[cfg(test)]
         impl $(<$life>)? $crate::kafka::message::sample::Sample for $name $(<$life>)? {
             fn sample(random: &mut $crate::kafka::message::sample::Random, version: i16) -> Self {
                 let mut sample = Self::default();
-                $(if ($($versions)*).contains(&version) {
-                    let may_be_null = fields!(@nullable version $([$($nullable)*])?);
-                    sample.$field = random.field(version, may_be_null);
-                })*
+                $($(fields!(@sample sample.$field, random, version, $versions $nullable);)?)*
                 sample
             }
         }
-    )*};
+    };
+
+    // The same structs, with the added rows as fields.
+    (@working $(
+        $(#[$attribute:meta])*
+        pub struct $name:ident $(<$life:lifetime>)? $(streams $array:ident: $element:ty)? {
+            $($(+)? $field:ident: $type:ty [$($versions:tt)*]
+                $(null $nullable:tt)? $(= $default:literal)? $(tag $tag:literal)?;)*
+        }
+    )*) => {
+        fields! {$(
+            $(#[$attribute])*
+            pub struct $name $(<$life>)? $(streams $array: $element)? {
+                $($field: $type [$($versions)*] $(null $nullable)? $(= $default)? $(tag $tag)?;)*
+            }
+        )*}
+    };
+
+    (@sample $sample:ident.$field:ident, $random:ident, $version:ident, [$($versions:tt)*] [$($nullable:tt)?]) => {
+        if ($($versions)*).contains(&$version) {
+            $sample.$field = $random.field($version, fields!(@nullable $version $($nullable)?));
+        }
+    };
 
     // Fields of these names hold secrets.
     (@debug auth_bytes, $value:expr) => { &"[hidden]" };
@@ -126,7 +161,7 @@ macro_rules! fields {
     (@field [] $name:ident $body:tt) => { fields!(@impl ['a] ['a] [] $name $body); };
     (@field [$life:lifetime] $name:ident $body:tt) => { fields!(@impl [$life] [$life] [<$life>] $name $body); };
     (@impl [$life:lifetime] [$also:lifetime] [$($generics:tt)*] $name:ident {
-        $($field:ident: $type:ty [$($versions:tt)*] $(null [$($nullable:tt)*])? $(tag $tag:literal)?;)*
+        $($field:tt: $type:ty, [$($versions:tt)*] $nullable:tt $(tag $tag:literal)?;)*
     }) => {
         impl<$life> $crate::kafka::message::Field<$life> for $name $($generics)* {
             #[inline]
@@ -142,7 +177,7 @@ macro_rules! fields {
                 version: i16,
             ) -> Result<Self, $crate::kafka::ReadError> {
                 let mut found = Self::default();
-                $(fields!(@read found.$field, reader, version, [$($versions)*] [$([$($nullable)*])?] $($tag)?);)*
+                $(fields!(@read found.$field, reader, version, [$($versions)*] $nullable $($tag)?);)*
                 reader.tagged_fields(|_tag, _field| {
                     $(fields!(@read_tag _tag, found.$field, _field, version, [$($versions)*] $($tag)?);)*
                     Ok(false)
@@ -157,7 +192,7 @@ macro_rules! fields {
                 _name: &'static str,
                 version: i16,
             ) -> Result<(), $crate::kafka::WriteError> {
-                $(fields!(@write self.$field, writer, version, [$($versions)*] [$([$($nullable)*])?] $($tag)?);)*
+                $(fields!(@write self.$field, writer, version, [$($versions)*] $nullable $($tag)?);)*
                 if !writer.is_flexible() {
                     return Ok(());
                 }
@@ -171,7 +206,7 @@ macro_rules! fields {
 
     (@streams [] $($rest:tt)*) => {};
     (@streams [$array:ident: $element:ty] [$life:lifetime] $name:ident {
-        $($field:ident $versions:tt $nullable:tt $(tag $tag:literal)?;)*
+        $($field:tt $versions:tt $nullable:tt $(tag $tag:literal)?;)*
     }) => {
         #[doc(hidden)]
         impl<$life> $name<$life> {
@@ -273,10 +308,38 @@ macro_rules! fields {
             $tagged.push(($tag, writer.finish()));
         }
     };
+
+    // An added row is read into, or written from, a temporary struct.
+    (@$read_or_write:ident $owner:ident.[$added:ident: $type:ty = $default:expr], $io:ident, $version:ident, $versions:tt $nullable:tt) => {{
+        struct Added<T> {
+            $added: T,
+        }
+        let added = &mut Added::<$type> { $added: $default };
+        fields!(@$read_or_write added.$added, $io, $version, $versions $nullable);
+    }};
+    // With a tag it needs no code, because unknown tags are skipped and defaults are not written.
+    (@$step:ident $($argument:ident),+.[$($added:tt)*] $($rest:tt)*) => {};
 }
 
 /// Declares a message and the structs within it.
+///
+/// With `working in NAME`, the hidden module `NAME` has the same structs with their added rows.
 macro_rules! message {
+    (
+        $name:ident $(<$life:lifetime>)?, $versions:expr, flexible from $flexible:literal,
+        working in $module:ident;
+        $($fields:tt)*
+    ) => {
+        message! { $name $(<$life>)?, $versions, flexible from $flexible; $($fields)* }
+
+        #[doc(hidden)]
+        pub mod $module {
+            use super::*;
+
+            fields! { @working $($fields)* }
+            message!(@impl [$($life)?] $name, $versions, $flexible);
+        }
+    };
     (
         $name:ident $(<$life:lifetime>)?, $versions:expr, flexible from $flexible:literal;
         $($fields:tt)*

@@ -80,6 +80,12 @@ impl Sample for &str {
     }
 }
 
+impl Sample for String {
+    fn sample(random: &mut Random, version: i16) -> Self {
+        <&str>::sample(random, version).to_owned()
+    }
+}
+
 impl Sample for &[u8] {
     fn sample(random: &mut Random, _: i16) -> Self {
         const BYTES: &[u8] = &[7; 300];
@@ -120,6 +126,7 @@ macro_rules! nullable {
 
 nullable! {
     [] &str;
+    [] String;
     [] &[u8];
     [T: Sample] Vec<T>;
     [T: Sample] Box<T>;
