@@ -23,7 +23,7 @@ pub use memory::MemoryStats;
 pub use ports::PortStats;
 pub use prometheus::{Page, Times, encode_with_cluster};
 pub use requests::{RequestKind, RequestTimes};
-pub use shard_metrics::{LabeledSnapshot, ShardMetrics, ShardSnapshot};
+pub use shard_metrics::{AddedMetrics, LabeledSnapshot, ShardMetrics, ShardSnapshot};
 pub use stats::{
     CommittedOffset, ForwardedFetchStats, PartitionStats, Sent, ShardStats, ShareGroupLags,
 };

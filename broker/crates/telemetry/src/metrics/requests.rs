@@ -6,7 +6,7 @@ use std::time::Duration;
 use corelog_protocol::kafka::KafkaApi;
 use corelog_protocol::native::ApiKey;
 
-use super::{Histogram, HistogramSnapshot};
+use super::{AddedMetrics, Histogram, HistogramSnapshot};
 
 /// An API of either protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +38,9 @@ impl RequestKind {
 pub struct RequestTimes {
     native: Vec<Times>,
     kafka: Vec<Times>,
+    /// Stored here because this part of `ShardMetrics` may grow. Released programs share an
+    /// `Rc<ShardMetrics>` with partitions, so a wrapper would cost every update another pointer.
+    pub(super) added: AddedMetrics,
 }
 
 type Times = OnceCell<Box<Histogram>>;
@@ -51,6 +54,7 @@ impl Default for RequestTimes {
         Self {
             native: places(&mut ApiKey::ALL.iter().map(|api| native_index(*api))),
             kafka: places(&mut KafkaApi::ALL.iter().map(|api| kafka_index(*api))),
+            added: AddedMetrics::default(),
         }
     }
 }

@@ -7,57 +7,52 @@ use corelog_protocol::ShardId;
 
 use super::{Counter, Gauge, HistogramSnapshot, LabeledCounter, RequestKind, RequestTimes};
 
-/// Declares `ShardMetrics` and its snapshot. Each field's name and doc comment become the
-/// Prometheus name and help text.
+/// Declares a struct of metrics. Each field's name and doc comment become the Prometheus name and
+/// help text.
 macro_rules! shard_metrics {
     (
-        counters { $($(#[doc = $counter_doc:literal])+ $counter:ident;)+ }
-        gauges { $($(#[doc = $gauge_doc:literal])+ $gauge:ident;)+ }
-        labeled { $($(#[doc = $labeled_doc:literal])+ $labeled:ident by $label:ident;)+ }
+        $(#[$meta:meta])*
+        pub struct $name:ident { $($other_fields:tt)* }
+        counters { $($(#[doc = $counter_doc:literal])+ $counter:ident;)* }
+        gauges { $($(#[doc = $gauge_doc:literal])+ $gauge:ident;)* }
+        labeled { $($(#[doc = $labeled_doc:literal])+ $labeled:ident by $label:ident;)* }
     ) => {
-        /// One shard's metrics, shared within the shard by `Rc`.
+        $(#[$meta])*
         #[derive(Default, Debug)]
-        pub struct ShardMetrics {
-            $($(#[doc = $counter_doc])+ pub $counter: Counter,)+
-            $($(#[doc = $gauge_doc])+ pub $gauge: Gauge,)+
-            $($(#[doc = $labeled_doc])+ pub $labeled: LabeledCounter,)+
-            /// How long requests take.
-            pub request_times: RequestTimes,
+        pub struct $name {
+            $($(#[doc = $counter_doc])+ pub $counter: Counter,)*
+            $($(#[doc = $gauge_doc])+ pub $gauge: Gauge,)*
+            $($(#[doc = $labeled_doc])+ pub $labeled: LabeledCounter,)*
+            $($other_fields)*
         }
 
-        impl ShardMetrics {
-            /// Returns the current values. The caller adds those of the log, the buffer pool and
-            /// the machine.
-            pub fn snapshot(&self, shard: ShardId) -> ShardSnapshot {
-                ShardSnapshot {
-                    shard,
-                    counters: vec![$(
-                        (stringify!($counter), concat!($($counter_doc),+).trim_ascii(), self.$counter.get()),
-                    )+],
-                    gauges: vec![$(
-                        (stringify!($gauge), concat!($($gauge_doc),+).trim_ascii(), self.$gauge.get()),
-                    )+],
-                    labeled: vec![$(
-                        LabeledSnapshot {
-                            name: stringify!($labeled),
-                            help: concat!($($labeled_doc),+).trim_ascii(),
-                            label: stringify!($label),
-                            values: self.$labeled.snapshot(),
-                        },
-                    )+],
-                    histograms: Vec::new(),
-                    request_times: self.request_times.snapshot(),
-                    cpu_time: Duration::ZERO,
-                    unusable_partitions: 0,
-                    short_of_room: false,
-                    failure: None,
-                }
+        impl $name {
+            fn add_to(&self, snapshot: &mut ShardSnapshot) {
+                snapshot.counters.append(&mut vec![$(
+                    (stringify!($counter), concat!($($counter_doc),+).trim_ascii(), self.$counter.get()),
+                )*]);
+                snapshot.gauges.append(&mut vec![$(
+                    (stringify!($gauge), concat!($($gauge_doc),+).trim_ascii(), self.$gauge.get()),
+                )*]);
+                snapshot.labeled.append(&mut vec![$(
+                    LabeledSnapshot {
+                        name: stringify!($labeled),
+                        help: concat!($($labeled_doc),+).trim_ascii(),
+                        label: stringify!($label),
+                        values: self.$labeled.snapshot(),
+                    },
+                )*]);
             }
         }
     };
 }
 
 shard_metrics! {
+    /// One shard's metrics, shared within the shard by `Rc`.
+    pub struct ShardMetrics {
+        /// How long requests take.
+        pub request_times: RequestTimes,
+    }
     counters {
         /// Produce requests.
         produce_requests;
@@ -153,6 +148,42 @@ shard_metrics! {
         bad_frames by reason;
         /// Requests or partitions answered with an error, by Kafka's name of the error.
         request_errors by error;
+    }
+}
+
+shard_metrics! {
+    /// The metrics that came after the release of [`ShardMetrics`], which can gain no field.
+    pub struct AddedMetrics {}
+    counters {}
+    gauges {}
+    labeled {}
+}
+
+impl ShardMetrics {
+    #[doc(hidden)]
+    #[inline]
+    pub fn added(&self) -> &AddedMetrics {
+        &self.request_times.added
+    }
+
+    /// Returns the current values. The caller adds those of the log, the buffer pool and the
+    /// machine.
+    pub fn snapshot(&self, shard: ShardId) -> ShardSnapshot {
+        let mut snapshot = ShardSnapshot {
+            shard,
+            counters: Vec::new(),
+            gauges: Vec::new(),
+            labeled: Vec::new(),
+            histograms: Vec::new(),
+            request_times: self.request_times.snapshot(),
+            cpu_time: Duration::ZERO,
+            unusable_partitions: 0,
+            short_of_room: false,
+            failure: None,
+        };
+        self.add_to(&mut snapshot);
+        self.added().add_to(&mut snapshot);
+        snapshot
     }
 }
 
