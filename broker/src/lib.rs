@@ -28,27 +28,29 @@ pub mod metadata_copy {
 
 /// The broker's and the topics' configuration, each as one declarative table.
 pub mod config {
+    pub use corelog_config::released::TopicConfig;
     pub use corelog_config::{
         Allowed, Assignor, Assignors, BrokerConfig, ByteSize, CLEANER_BACKOFF, Chosen,
         CleanupPolicy, ClientAuth, ClientMetricsConfig, ClusterNodes, ClusterNodesError,
         CompressionType, ConfigDescription, ConfigError, ConfigLayers, ConnectionOverrides,
         Contradiction, Cores, CoresError, Endpoints, GroupConfig, ImportSecurity, InvalidValue,
         IoEngineChoice, Key, ListenAddress, Origin, ProcessRoles, SaslMechanisms, Secret,
-        SecurityProtocol, SecurityProtocols, SettingError, Settings, TopicConfig, TopicConfigError,
-        ValueSource, ValueType,
+        SecurityProtocol, SecurityProtocols, SettingError, Settings, TopicConfigError, ValueSource,
+        ValueType,
     };
 }
 
 /// One shard's logs: the files of its partitions and the commit journal they share.
 pub mod log {
+    pub use corelog_log::released::{LogConfig, LogOptions, LogStats, NewPartition};
     pub use corelog_log::{
         AppendError, AppendInfo, CompactionConfig, CompactionOptions, CreatedLogs, DirSnapshot,
         DirSnapshot as View, DiskScheduler, FetchMemory, FetchMemory as Lending, FetchPermit,
-        FetchPermit as Loan, Generation, JournalOptions, KnownTopics, LogConfig, LogError,
-        LogExtent, LogFailure, LogOptions, LogSlice, LogStats, MemoryWait, MemoryWait as Room,
-        NewPartition, PartitionLog, PartitionStart, ReadBatches, ReadError, ReadLimits,
-        ReadLimits as Portion, RearrangeError, Recovered, RecoveryError, Retained, RetentionRules,
-        SegmentOverview, ShardFile, ShardLog, Suspect, recover, recover_telling,
+        FetchPermit as Loan, Generation, JournalOptions, KnownTopics, LogError, LogExtent,
+        LogFailure, LogSlice, MemoryWait, MemoryWait as Room, PartitionLog, PartitionStart,
+        ReadBatches, ReadError, ReadLimits, ReadLimits as Portion, RearrangeError, Recovered,
+        RecoveryError, Retained, RetentionRules, SegmentOverview, ShardFile, ShardLog, Suspect,
+        recover, recover_telling,
     };
     pub use corelog_types::TopicPartition;
 

@@ -39,6 +39,7 @@ mod mirrors;
 mod open_files;
 mod pipelining;
 mod produce_and_fetch;
+mod released_types;
 mod restart_keeps_records;
 mod retention;
 mod routing_to_the_owning_core;

@@ -29,9 +29,9 @@ fn directory_after(steps: impl AsyncFnOnce(&PartitionLog) + Send + 'static) -> T
         let generation = recover(&storage, &topics).await.unwrap().generation;
         let (pool, mut options) = (BufferPool::new(32 << 20), LogOptions::default());
         options.journal.file_bytes = 1 << 20;
-        let shard = ShardLog::start(storage, pool, options, ShardId::new(0), generation);
+        let shard = ShardLog::start_alone(storage, pool, options, ShardId::new(0), generation);
         let shard = shard.await.unwrap();
-        let log = shard.open_partition(id, "events-0", LogConfig::default(), None);
+        let log = shard.load_log(id, "events-0", LogConfig::default(), None);
         steps(&log.await.unwrap()).await;
         shard.close().await.unwrap();
     };

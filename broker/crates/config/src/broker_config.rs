@@ -19,11 +19,13 @@ use std::time::Duration;
 use corelog_protocol::BrokerId;
 
 use super::listener_overrides::ListenerOverrides;
+use super::released::TopicConfig;
 use super::table::config_table;
+use super::topic_config::Added;
 use super::{
     Allowed, Assignors, ByteSize, Chosen, ClientAuth, ClusterNodes, ConnectionOverrides, Cores,
     Endpoints, ImportSecurity, IoEngineChoice, JaasFile, ListenAddress, ProcessRoles,
-    SaslMechanisms, Secret, SecurityProtocol, SecurityProtocols, TopicConfig,
+    SaslMechanisms, Secret, SecurityProtocol, SecurityProtocols,
 };
 
 /// Kafka's group timeouts are 32-bit.
@@ -60,6 +62,9 @@ macro_rules! broker_table {
             also {
                 /// What a topic gets for every setting that it does not set itself.
                 topic_defaults: TopicConfig = TopicConfig::default();
+                /// The rest of [`BrokerConfig::all_topic_defaults`].
+                #[doc(hidden)]
+                added_topic_defaults: Added = Added::default();
                 /// What a listener with an empty host advertises. Startup looks it up.
                 #[doc(hidden)]
                 machine_name: String = String::new();

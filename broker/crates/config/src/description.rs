@@ -155,7 +155,7 @@ impl BrokerConfig {
         let broker = Self::KEYS
             .iter()
             .map(|key| key.describe(key.name, self, &built_in));
-        let (topics, built_in) = (&self.topic_defaults, &built_in.topic_defaults);
+        let (topics, built_in) = (&self.all_topic_defaults(), &TopicConfig::default());
         let topics = TopicConfig::KEYS
             .iter()
             .filter_map(|key| Some(key.describe(key.broker_name?, topics, built_in)));

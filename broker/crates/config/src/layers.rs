@@ -314,7 +314,9 @@ impl ConfigLayers {
             Some(key) => key.set(&mut config, value)?,
             None => {
                 let (_, key) = topic_default(name).expect("the name is in one of the tables");
-                key.set_as(name, &mut config.topic_defaults, value)?;
+                let mut defaults = config.all_topic_defaults();
+                key.set_as(name, &mut defaults, value)?;
+                config.set_topic_defaults(defaults);
             }
         }
         Ok(config)

@@ -35,6 +35,7 @@ mod memory_account;
 mod printing;
 mod process_roles;
 mod quorum;
+pub mod released;
 mod remote_store;
 mod secret;
 mod security;

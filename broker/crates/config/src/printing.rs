@@ -7,9 +7,10 @@ impl BrokerConfig {
     /// Every setting in force but the secrets, as a configuration file.
     pub fn to_toml(&self) -> String {
         let broker = Self::KEYS.iter().map(|key| (key.name, key.get(self)));
+        let defaults = self.all_topic_defaults();
         let topics = TopicConfig::KEYS
             .iter()
-            .filter_map(|key| Some((key.broker_name?, key.get(&self.topic_defaults))));
+            .filter_map(|key| Some((key.broker_name?, key.get(&defaults))));
         let line = |(name, value): (&str, String)| {
             if value == HIDDEN {
                 return format!("# {name} is set, and not shown\n");

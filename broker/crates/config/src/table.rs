@@ -94,7 +94,48 @@ pub(super) fn paragraph(lines: &[&str]) -> String {
 /// Each row reads `"key" => field: Type = default, allowed;`, with `"topic.key" as "broker.key"`
 /// where a topic setting takes its default from the broker. A row's doc comment documents the
 /// field and becomes the key's explanation.
+///
+/// A released struct can gain no field, so later rows go into a block `added`. The struct then has
+/// all rows, its namesake in the module `released` lacks the added ones, and `Added` has only those.
 macro_rules! config_table {
+    ($(#[$meta:meta])* pub struct $config:ident { $($rows:tt)* } added { $($added:tt)* }) => {
+        config_table! { $(#[$meta])* pub struct $config { $($rows)* $($added)* } }
+        config_table! { @parts $config { $($rows)* } { $($added)* } }
+
+        pub(crate) mod released {
+            use super::*;
+
+            config_table! { $(#[$meta])* pub struct $config { $($rows)* } }
+        }
+    };
+    (
+        @parts $config:ident
+        { $($(#$_doc:tt)+ $($_name:literal)as+ => $field:ident: $_type:ty = $($_rest:expr),+;)+ }
+        { $($(#$doc:tt)+ $($name:literal)as+ => $added:ident: $type:ty = $default:expr, $allowed:expr;)* }
+    ) => {
+        /// The settings that the released struct lacks.
+        #[derive(Clone, PartialEq, Debug)]
+        pub struct Added {
+            $($added: $type,)*
+        }
+
+        impl Default for Added {
+            fn default() -> Self {
+                Self { $($added: $default,)* }
+            }
+        }
+
+        impl $config {
+            pub(crate) fn join(released: released::$config, Added { $($added,)* }: Added) -> Self {
+                Self { $($field: released.$field,)+ $($added,)* }
+            }
+
+            pub(crate) fn split(self) -> (released::$config, Added) {
+                let Self { $($field,)+ $($added,)* } = self;
+                (released::$config { $($field,)+ }, Added { $($added,)* })
+            }
+        }
+    };
     (
         $(#[$meta:meta])*
         pub struct $config:ident {

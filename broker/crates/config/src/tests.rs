@@ -582,11 +582,14 @@ fn a_brokers_defaults_for_topics_must_agree() {
 fn a_topic_takes_its_own_settings_before_the_brokers() {
     let config = broker_with("log.retention.ms", "1h").unwrap();
     let explicit = BTreeMap::from([("segment.bytes".to_owned(), "65536".to_owned())]);
-    let topic = config.topic_defaults.with_explicit(&explicit).unwrap();
+    let topic = config
+        .all_topic_defaults()
+        .with_explicit(&explicit)
+        .unwrap();
     assert_eq!(topic.segment_bytes, ByteSize::kib(64));
     assert_eq!(topic.retention_ms, Some(Duration::from_secs(3600)));
 
-    let described = config.topic_defaults.describe(&explicit);
+    let described = config.all_topic_defaults().describe(&explicit);
     assert_eq!(described.len(), TopicConfig::KEYS.len());
     let of = |name| {
         let found = described.iter().find(|entry| entry.name == name).unwrap();
@@ -638,7 +641,7 @@ fn settings_have_kafkas_types() {
 fn a_description_has_value_default_source_and_meaning() {
     let config = broker_with("log.segment.bytes", "2 MiB").unwrap();
     let explicit = BTreeMap::from([("segment.bytes".to_owned(), "1048576".to_owned())]);
-    let of_topic = config.topic_defaults.describe(&explicit);
+    let of_topic = config.all_topic_defaults().describe(&explicit);
     let topic = of_topic
         .iter()
         .find(|it| it.name == "segment.bytes")

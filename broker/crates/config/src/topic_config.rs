@@ -241,6 +241,7 @@ config_table! {
             errors_deadletterqueue_group_enable: bool = false,
             Allowed::Boolean;
     }
+    added {}
 }
 
 /// `cleanup.policy`.

@@ -16,10 +16,10 @@ impl BrokerConfig {
             let text = key.get(self);
             key.set(&mut self.clone(), &text).map_err(invalid)?;
         }
+        let defaults = self.all_topic_defaults();
         for key in TopicConfig::KEYS {
-            let text = key.get(&self.topic_defaults);
-            key.set(&mut self.topic_defaults.clone(), &text)
-                .map_err(invalid)?;
+            let text = key.get(&defaults);
+            key.set(&mut defaults.clone(), &text).map_err(invalid)?;
         }
         if let Some(id) = &self.cluster_id
             && !is_cluster_id(id)
@@ -28,7 +28,7 @@ impl BrokerConfig {
                 "`cluster.id` cannot be `{id}`: it must be 1 to 64 letters, digits and `_-.+/=`"
             )));
         }
-        self.topic_defaults
+        defaults
             .check_defaults(None)
             .map_err(|found| contradiction(found.to_string()))?;
         self.check_listeners().map_err(contradiction)?;

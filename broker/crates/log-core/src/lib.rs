@@ -28,6 +28,7 @@ pub mod partition;
 pub mod paths;
 pub mod producers;
 pub mod reading;
+pub mod released;
 pub mod reread;
 pub mod resources;
 pub mod segments;

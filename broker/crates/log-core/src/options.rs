@@ -8,6 +8,7 @@ use corelog_log_scheduler::DiskScheduler;
 use corelog_protocol::Durability;
 
 use super::LogError;
+use super::released::with_released;
 
 /// The smallest journal file: four groups, each with space for the largest append that does not
 /// bypass the journal.
@@ -109,44 +110,50 @@ impl Default for CompactionOptions {
     }
 }
 
-/// Resource limits of one shard's logs.
-#[derive(Debug, Clone)]
-pub struct LogOptions {
-    /// The commit journal.
-    pub journal: JournalOptions,
-    /// A partition's tail is written out to its segment at this many dirty bytes. Default 1 MiB.
-    pub write_out_bytes: u64,
-    /// Bytes of one partition that stay in memory for readers after they were written out. More
-    /// stay while a consumer or the ISR has yet to read them. Default 4 MiB.
-    pub cache_bytes_per_partition: u64,
-    /// A partition's whole blocks bypass the journal if it has this many in one group. The
-    /// threshold rises when other partitions are queued. Default 48 KiB, so that the whole blocks
-    /// of a 64 KiB batch qualify.
-    pub bypass_bytes: u64,
-    /// Size of one direct read. Default 512 KiB.
-    pub read_bytes: usize,
-    /// The limit on read-ahead while the shard appends. `None`, the default, or 0: no limit.
-    pub read_ahead_bytes_per_second: Option<u64>,
-    /// Total memory that fetch responses may pin until they are sent: tail chunks and read buffers.
-    /// Reads wait at the limit. Default 64 MiB; the broker sets a quarter of `shard.memory.bytes`.
-    pub lent_bytes: usize,
-    /// Size of the LRU cache of closed segments' indexes. Checkpoints shrink the active segments'
-    /// indexes beyond the same size. Default 16 MiB.
-    pub index_bytes: usize,
-    /// The most segment files open at a time, at least 4. At the limit, opening another waits until
-    /// one is unused. Default 512; the broker sets a share of its descriptor limit.
-    pub open_files: usize,
-    /// Deleted files are truncated in steps of this size. Default 1 MiB.
-    pub removal_step_bytes: u64,
-    /// Resource limits of compaction.
-    pub compaction: CompactionOptions,
-    /// The disk scheduler, shared by all shards on the disk.
-    pub pace: Arc<DiskScheduler>,
-    /// The most producer state entries on the shard, one per producer and partition. At the limit,
-    /// the longest idle are evicted. Default 100,000, about 15 MB.
-    pub producers: usize,
-    /// A producer's state expires after this idle time. Default 24 hours.
-    pub producer_expiration: Duration,
+with_released! {
+    /// Resource limits of one shard's logs.
+    #[derive(Debug, Clone)]
+    pub struct LogOptions {
+        /// The commit journal.
+        pub journal: JournalOptions,
+        /// A partition's tail is written out to its segment at this many dirty bytes. Default 1
+        /// MiB.
+        pub write_out_bytes: u64,
+        /// Bytes of one partition that stay in memory for readers after they were written out. More
+        /// stay while a consumer or the ISR has yet to read them. Default 4 MiB.
+        pub cache_bytes_per_partition: u64,
+        /// A partition's whole blocks bypass the journal if it has this many in one group. The
+        /// threshold rises when other partitions are queued. Default 48 KiB, so that the whole
+        /// blocks of a 64 KiB batch qualify.
+        pub bypass_bytes: u64,
+        /// Size of one direct read. Default 512 KiB.
+        pub read_bytes: usize,
+        /// The limit on read-ahead while the shard appends. `None`, the default, or 0: no limit.
+        pub read_ahead_bytes_per_second: Option<u64>,
+        /// Total memory that fetch responses may pin until they are sent: tail chunks and read
+        /// buffers. Reads wait at the limit. Default 64 MiB; the broker sets a quarter of
+        /// `shard.memory.bytes`.
+        pub lent_bytes: usize,
+        /// Size of the LRU cache of closed segments' indexes. Checkpoints shrink the active
+        /// segments' indexes beyond the same size. Default 16 MiB.
+        pub index_bytes: usize,
+        /// The most segment files open at a time, at least 4. At the limit, opening another waits
+        /// until one is unused. Default 512; the broker sets a share of its descriptor limit.
+        pub open_files: usize,
+        /// Deleted files are truncated in steps of this size. Default 1 MiB.
+        pub removal_step_bytes: u64,
+        /// Resource limits of compaction.
+        pub compaction: CompactionOptions,
+        /// The disk scheduler, shared by all shards on the disk.
+        pub pace: Arc<DiskScheduler>,
+        /// The most producer state entries on the shard, one per producer and partition. At the
+        /// limit, the longest idle are evicted. Default 100,000, about 15 MB.
+        pub producers: usize,
+        /// A producer's state expires after this idle time. Default 24 hours.
+        pub producer_expiration: Duration,
+    }
+    added {}
+    released in released_options;
 }
 
 impl Default for LogOptions {
@@ -216,33 +223,37 @@ impl LogOptions {
     }
 }
 
-/// The topic settings that apply to its logs.
-#[derive(Debug, Clone, PartialEq)]
-pub struct LogConfig {
-    /// The level that an append must reach before it is acknowledged.
-    pub durability: Durability,
-    /// A segment is closed before it grows beyond this.
-    pub segment_bytes: u64,
-    /// A segment is closed when its first record is this old.
-    pub segment_age: Duration,
-    /// Maximum random reduction of `segment_age`, drawn per segment.
-    pub segment_jitter: Duration,
-    /// The delay before a deleted segment's files are removed.
-    pub file_delete_delay: Duration,
-    /// One index entry for about this many bytes of log.
-    pub index_interval_bytes: u64,
-    /// A segment is closed before its index grows beyond this.
-    pub segment_index_bytes: u64,
-    /// At `memory` and `written`: the maximum delay between an append and its fsync. With `None`,
-    /// only shard-wide fsyncs apply.
-    pub flush_interval: Option<Duration>,
-    /// At `memory` and `written`: fsync at this many unsynced bytes.
-    pub flush_bytes: Option<u64>,
-    /// At `memory` and `written`: fsync at this many unsynced records, before the last of them is
-    /// acknowledged.
-    pub flush_records: Option<u64>,
-    /// Set if `cleanup.policy` includes `compact`.
-    pub compaction: Option<CompactionConfig>,
+with_released! {
+    /// The topic settings that apply to its logs.
+    #[derive(Debug, Clone, PartialEq)]
+    pub struct LogConfig {
+        /// The level that an append must reach before it is acknowledged.
+        pub durability: Durability,
+        /// A segment is closed before it grows beyond this.
+        pub segment_bytes: u64,
+        /// A segment is closed when its first record is this old.
+        pub segment_age: Duration,
+        /// Maximum random reduction of `segment_age`, drawn per segment.
+        pub segment_jitter: Duration,
+        /// The delay before a deleted segment's files are removed.
+        pub file_delete_delay: Duration,
+        /// One index entry for about this many bytes of log.
+        pub index_interval_bytes: u64,
+        /// A segment is closed before its index grows beyond this.
+        pub segment_index_bytes: u64,
+        /// At `memory` and `written`: the maximum delay between an append and its fsync. With
+        /// `None`, only shard-wide fsyncs apply.
+        pub flush_interval: Option<Duration>,
+        /// At `memory` and `written`: fsync at this many unsynced bytes.
+        pub flush_bytes: Option<u64>,
+        /// At `memory` and `written`: fsync at this many unsynced records, before the last of them
+        /// is acknowledged.
+        pub flush_records: Option<u64>,
+        /// Set if `cleanup.policy` includes `compact`.
+        pub compaction: Option<CompactionConfig>,
+    }
+    added {}
+    released in released_config;
 }
 
 /// A topic's settings for compaction.

@@ -22,7 +22,7 @@
 //! The modules are layers. Each uses only those to its right:
 //!
 //! ```text
-//! replica_quarantine, quarantine, shard_log, opening → recovery → scrub → checkpoint
+//! released → replica_quarantine, quarantine, shard_log, opening → recovery → scrub → checkpoint
 //! ```
 //!
 //! All state belongs to one shard and uses `Rc`, `Cell` and `RefCell`; no borrow is held across an
@@ -40,6 +40,7 @@ mod opening;
 pub mod parts;
 mod quarantine;
 mod recovery;
+pub mod released;
 mod replica_quarantine;
 mod scrub;
 mod shard_log;

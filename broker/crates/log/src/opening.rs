@@ -73,7 +73,8 @@ pub type CreatedLogs = BTreeMap<TopicPartition, Result<Rc<PartitionLog>, Rc<LogE
 impl ShardLog {
     /// Opens the log of a partition whose directory is `data/<dir>`. `start` is what recovery
     /// found; without it the directory is new, or holds segments that another broker wrote.
-    pub fn open_partition<'a>(
+    #[doc(hidden)]
+    pub fn load_log<'a>(
         &'a self,
         id: TopicPartition,
         dir: &'a str,
@@ -83,7 +84,7 @@ impl ShardLog {
         Box::pin(async move {
             let view = self.look_into(vec![(dir.to_owned(), start.as_ref())]);
             let view = view.await.pop().expect("one for each directory");
-            self.open_viewed(id, dir, config, start, view).await
+            self.open_prefetched(id, dir, config, start, view).await
         })
     }
 
@@ -142,8 +143,9 @@ impl ShardLog {
             .collect()
     }
 
-    /// Like [`ShardLog::open_partition`], with a snapshot from [`ShardLog::look_into`].
-    pub fn open_viewed<'a>(
+    /// Like [`ShardLog::load_log`], with a snapshot from [`ShardLog::look_into`].
+    #[doc(hidden)]
+    pub fn open_prefetched<'a>(
         &'a self,
         id: TopicPartition,
         dir: &'a str,
@@ -151,10 +153,10 @@ impl ShardLog {
         start: Option<PartitionStart>,
         view: DirSnapshot,
     ) -> LocalBoxFuture<'a, Result<Rc<PartitionLog>, LogError>> {
-        Box::pin(self.open_viewed_unboxed(id, dir, config, start, view))
+        Box::pin(self.open_prefetched_unboxed(id, dir, config, start, view))
     }
 
-    async fn open_viewed_unboxed(
+    async fn open_prefetched_unboxed(
         &self,
         id: TopicPartition,
         dir: &str,
@@ -216,12 +218,13 @@ impl ShardLog {
     }
 
     /// Creates the logs and directories of new partitions. A partition whose directory already
-    /// exists, or was once repaired, is omitted from the result; use [`ShardLog::open_partition`] for it.
-    pub fn create_partitions(&self, new: Vec<NewPartition>) -> LocalBoxFuture<'_, CreatedLogs> {
-        Box::pin(self.create_partitions_unboxed(new))
+    /// exists, or was once repaired, is omitted from the result; use [`ShardLog::load_log`] for it.
+    #[doc(hidden)]
+    pub fn create_logs(&self, new: Vec<NewPartition>) -> LocalBoxFuture<'_, CreatedLogs> {
+        Box::pin(self.create_logs_unboxed(new))
     }
 
-    async fn create_partitions_unboxed(&self, mut new: Vec<NewPartition>) -> CreatedLogs {
+    async fn create_logs_unboxed(&self, mut new: Vec<NewPartition>) -> CreatedLogs {
         let mut created = CreatedLogs::new();
         // These get a mark, so that no later start takes an earlier log's repair for theirs.
         if let Ok(repairs) = Repairs::list(&self.resources().storage).await {

@@ -68,7 +68,8 @@ struct Parts {
 impl ShardLog {
     /// Opens this shard's journal and starts its tasks. `pool` holds the tails and the cache;
     /// `generation` is what [`super::recover`] returned for this start.
-    pub fn start(
+    #[doc(hidden)]
+    pub fn start_alone(
         storage: Storage,
         pool: BufferPool,
         options: LogOptions,
@@ -78,7 +79,7 @@ impl ShardLog {
         Self::start_sharing(storage, pool, options, shard, generation, Arc::default())
     }
 
-    /// Like [`ShardLog::start`], for one of a broker's several shards.
+    /// Like [`ShardLog::start_alone`], for one of a broker's several shards.
     #[doc(hidden)]
     pub fn start_sharing(
         storage: Storage,
@@ -555,7 +556,8 @@ impl ShardLog {
     }
 
     /// Counters since startup.
-    pub fn stats(&self) -> LogStats {
+    #[doc(hidden)]
+    pub fn all_stats(&self) -> LogStats {
         let Parts {
             compaction,
             journal,

@@ -75,7 +75,7 @@ impl From<&BrokerConfig> for BrokerDefaults {
     fn from(config: &BrokerConfig) -> Self {
         Self {
             broker: config.broker_id,
-            topics: Arc::new(config.topic_defaults.clone()),
+            topics: Arc::new(config.all_topic_defaults()),
         }
     }
 }
@@ -193,7 +193,7 @@ impl MetadataImage {
 /// The topic defaults in `config` that differ from the built-in ones, by broker config name.
 pub fn topic_defaults_of(config: &BrokerConfig) -> Settings {
     let mut settings: Settings =
-        differences(&config.topic_defaults, &TopicConfig::default()).insert_all();
+        differences(&config.all_topic_defaults(), &TopicConfig::default()).insert_all();
     // An explicit value disables the implicit min ISR, even if it equals the built-in one.
     if config.is_chosen(MIN_IN_SYNC) {
         let minimum = config.topic_defaults.min_insync_replicas;

@@ -176,7 +176,7 @@ impl ShardState {
             .collect();
         match new.len() < MIN_BULK_CREATE {
             true => CreatedLogs::new(),
-            false => self.storage.log().create_partitions(new).await,
+            false => self.storage.log().create_logs(new).await,
         }
     }
 

@@ -43,7 +43,7 @@ async fn start(storage: Storage, mesh: MeshPort<ShardMessage>) -> Shard {
         },
         ..LogOptions::default()
     };
-    let log = ShardLog::start(storage, pool.clone(), options, HERE, recovered.generation);
+    let log = ShardLog::start_alone(storage, pool.clone(), options, HERE, recovered.generation);
     let shard = Shard::new(ShardParts {
         id: HERE,
         shards: SHARDS,

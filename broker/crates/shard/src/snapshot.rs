@@ -9,7 +9,7 @@ use super::state::ShardState;
 impl ShardState {
     /// Combines the shard's own metrics with those of its log, buffer pool and coordinators.
     pub(super) fn snapshot(&self) -> ShardSnapshot {
-        let log = self.storage.log().stats();
+        let log = self.storage.log().all_stats();
         let mut snapshot = self.metrics.snapshot(self.id());
         self.share_groups.add_metrics(&mut snapshot);
         snapshot.counters.extend([

@@ -104,7 +104,7 @@ pub(crate) fn static_config(config: &BrokerConfig, image: &MetadataImage) -> Bro
     let mut config = config.clone();
     config.auto_balance_enable = image.balances_unless_changed(&config);
     if let Some(defaults) = image.cluster_defaults() {
-        config.topic_defaults = TopicConfig::default().with_changed(defaults);
+        config.set_topic_defaults(TopicConfig::default().with_changed(defaults));
     }
     config
 }

@@ -88,7 +88,7 @@ fn with_broker<T: Send + 'static>(
         let recovered = recover(&storage, &TOPIC.known()).await.unwrap();
         let (pool, mut options) = (BufferPool::new(64 << 20), LogOptions::default());
         options.journal.file_bytes = 8 << 20;
-        let log = ShardLog::start(
+        let log = ShardLog::start_alone(
             storage,
             pool.clone(),
             options,

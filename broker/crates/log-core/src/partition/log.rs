@@ -277,9 +277,9 @@ impl PartitionLog {
         look(self.state_mut().producers_mut())
     }
 
-    /// Takes new settings. A higher durability or a lower `flush.messages` also applies to what was
-    /// appended before.
-    pub fn set_config(&self, config: LogConfig) {
+    /// Like [`PartitionLog::set_config`], with all settings.
+    #[doc(hidden)]
+    pub fn reconfigure(&self, config: LogConfig) {
         let raised = config.durability == Durability::Sync;
         self.state_mut().set_config(config);
         self.end_deferral();

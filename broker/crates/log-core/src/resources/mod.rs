@@ -19,7 +19,7 @@ mod lifecycle;
 mod memory;
 mod producer_count;
 mod progress;
-mod stats;
+pub(crate) mod stats;
 mod write_out_queue;
 mod write_pace;
 

@@ -26,7 +26,7 @@ use crate::{LogConfig, LogError, PartitionLog, ShardLog};
 const REASON: &str = "a new replica's directory has no topic id, and only a new topic with one replica imports such a directory";
 
 impl ShardLog {
-    /// Like [`ShardLog::open_viewed`], which imports whatever has no topic id.
+    /// Like [`ShardLog::open_prefetched`], which imports whatever has no topic id.
     #[doc(hidden)]
     pub fn open_replica<'a>(
         &'a self,
@@ -42,7 +42,7 @@ impl ShardLog {
             let _claiming = self
                 .prepare_claim(dir, start.as_ref(), &mut view, may_import)
                 .await?;
-            self.open_viewed(id, dir, config, start, view).await
+            self.open_prefetched(id, dir, config, start, view).await
         })
     }
 

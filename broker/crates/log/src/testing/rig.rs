@@ -168,7 +168,7 @@ pub(crate) async fn try_open_recovered(
     recovered: Recovered,
 ) -> Result<(Rig, BTreeMap<usize, LogError>), LogError> {
     let topics = known(i32::try_from(configs.len()).unwrap());
-    let shard = ShardLog::start(
+    let shard = ShardLog::start_alone(
         simulated,
         pool,
         options,
@@ -191,7 +191,7 @@ pub(crate) async fn try_open_recovered(
         }
         let start = recovered.partitions.get(&id).cloned();
         let dir = &topics.partitions[&id];
-        match shard.open_partition(id, dir, config.clone(), start).await {
+        match shard.load_log(id, dir, config.clone(), start).await {
             Ok(log) => {
                 logs.insert(index, log);
             }

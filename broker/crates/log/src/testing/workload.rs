@@ -468,7 +468,7 @@ pub async fn append_durably(
         for _ in 0..appends {
             append_one(log, &models[index], random, 10).await;
         }
-        log.set_config(LogConfig::default()); // whatever it was: now it is `sync`
+        log.reconfigure(LogConfig::default()); // whatever it was: now it is `sync`
         synced(log).await;
         let mut model = models[index].borrow_mut();
         model.acknowledged = model.sent.len();

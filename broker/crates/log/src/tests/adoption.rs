@@ -289,7 +289,7 @@ fn a_directory_of_another_topic_is_rejected_until_its_metadata_is_removed() {
         let rig = start_any(simulated.clone(), small_options(), &[]).await;
         let opened = rig
             .shard
-            .open_partition(partition(0), "topic-0", LogConfig::default(), None)
+            .load_log(partition(0), "topic-0", LogConfig::default(), None)
             .await;
         let Err(error @ LogError::ForeignFolder { .. }) = opened.map(|_| ()) else {
             panic!("a folder of another topic was opened");
@@ -302,7 +302,7 @@ fn a_directory_of_another_topic_is_rejected_until_its_metadata_is_removed() {
         simulated.remove_file(&metadata).await.unwrap();
         let log = rig
             .shard
-            .open_partition(partition(0), "topic-0", LogConfig::default(), None)
+            .load_log(partition(0), "topic-0", LogConfig::default(), None)
             .await
             .unwrap();
         assert_eq!(log.log_end_offset().get(), 3000);

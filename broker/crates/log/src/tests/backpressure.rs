@@ -131,7 +131,7 @@ fn a_deletion_beside_a_checkpoint_harms_neither_the_shard_nor_the_successor() {
                 };
                 let log = rig
                     .shard
-                    .open_partition(id, "comes-and-goes-0", config(), None)
+                    .load_log(id, "comes-and-goes-0", config(), None)
                     .await
                     .unwrap();
                 let mut model = Model::default();

@@ -255,7 +255,7 @@ fn below_feature_level_7_a_roll_waits_for_its_group() {
         rig.shard.resources().copies.has_level_7.set(false);
         let mut config = configs(Durability::Written, 1).remove(0);
         config.segment_bytes = 2500;
-        rig.logs[&0].set_config(config);
+        rig.logs[&0].reconfigure(config);
         for _ in 0..3 {
             acknowledged(&rig.logs[&0], 1000).await;
         }
@@ -271,7 +271,7 @@ fn a_truncated_roll_does_not_come_back_from_the_ring() {
         let mut simulator = killed_after(async |rig| {
             let mut config = configs(Durability::Written, 1).remove(0);
             config.segment_bytes = 2500;
-            rig.logs[&0].set_config(config);
+            rig.logs[&0].reconfigure(config);
             for _ in 0..4 {
                 acknowledged(&rig.logs[&0], 1000).await;
             }
@@ -310,9 +310,7 @@ fn a_removed_replicas_records_do_not_come_back_in_its_next_log() {
             }
             rig.shard.remove_replica(id, "topic-0").await.unwrap();
             for round in 1..=returns {
-                let log = rig
-                    .shard
-                    .open_partition(id, "topic-0", config.clone(), None);
+                let log = rig.shard.load_log(id, "topic-0", config.clone(), None);
                 let log = log.await.unwrap();
                 if round < returns {
                     rig.shard.remove_replica(id, "topic-0").await.unwrap();

@@ -96,7 +96,7 @@ fn no_power_cut_takes_records_from_a_deleted_topic() {
                 let copy = Path::new("data/topic-1").join(path.file_name().unwrap());
                 disk.put(&copy, &disk.contents(path).unwrap()).unwrap();
             }
-            let log = shard.open_partition(partition(1), "topic-1", LogConfig::default(), None);
+            let log = shard.load_log(partition(1), "topic-1", LogConfig::default(), None);
             let log = log.await.unwrap();
             let offsets = log.log_start_offset().get()..log.log_end_offset().get();
             assert_eq!(offsets, 3..20, "after {steps} steps");

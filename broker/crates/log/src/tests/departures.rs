@@ -83,7 +83,7 @@ async fn give_up(rig: &Rig) {
 
 async fn take_back(rig: &Rig) -> Rc<PartitionLog> {
     let config = LogConfig::default();
-    let opened = rig.shard.open_partition(partition(1), DIR, config, None);
+    let opened = rig.shard.load_log(partition(1), DIR, config, None);
     opened.await.unwrap()
 }
 
@@ -257,7 +257,7 @@ fn a_replica_that_is_quarantined_keeps_its_records_and_restarts_empty() {
             let segment = quarantined.join("00000000000000000000.log");
             let kept = files.durable_contents(&segment).unwrap();
             assert_eq!(split_batches(&kept[..size]).flatten().count(), 2);
-            let opened = (rig.shard).open_partition(partition(1), DIR, LogConfig::default(), None);
+            let opened = (rig.shard).load_log(partition(1), DIR, LogConfig::default(), None);
             acknowledge(&opened.await.unwrap(), vec![3; 10]).await;
             rig.shard
                 .dispose_of_corrupt(|_| CorruptCopyAction::Wait)

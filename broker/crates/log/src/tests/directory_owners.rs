@@ -52,7 +52,7 @@ fn leaves_nothing(seed: u64) -> bool {
             sleep(Duration::from_millis(20)).await;
             rig.shard.delete_partition(log.id()).await?;
             rig.shard
-                .open_partition(successor(), DIR, LogConfig::default(), None)
+                .load_log(successor(), DIR, LogConfig::default(), None)
                 .await
         };
         let ((), opened) = join(change, recreate).await;

@@ -108,13 +108,13 @@ fn the_record_limit_follows_new_settings_and_truncations() {
         let log = &rig.logs[&0];
         let end = || log.durable_end_offset(LEVEL).get();
         append_three(log).await;
-        log.set_config(limited(LEVEL, Some(3)));
+        log.reconfigure(limited(LEVEL, Some(3)));
         assert_eq!(end(), 0);
         let soon = small_options().journal.flush_age / 10;
         timeout(soon, synced(log)).await.unwrap();
         append_three(log).await;
         assert_eq!(end(), 3);
-        log.set_config(limited(LEVEL, Some(4)));
+        log.reconfigure(limited(LEVEL, Some(4)));
         assert_eq!(end(), 6);
         append_three(log).await;
         log.truncate(Offset::ZERO).await.unwrap();
@@ -122,7 +122,7 @@ fn the_record_limit_follows_new_settings_and_truncations() {
             append_three(log).await;
             assert_eq!(end(), 3);
         }
-        log.set_config(limited(LEVEL, None));
+        log.reconfigure(limited(LEVEL, None));
         assert_eq!(end(), 6);
     });
 }

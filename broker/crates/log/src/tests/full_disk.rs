@@ -339,7 +339,7 @@ async fn start_shard(disk: Storage, journal: JournalOptions) -> Result<ShardLog,
     let mut options = small_options();
     options.journal = journal;
     let pool = BufferPool::new(1 << 20);
-    ShardLog::start(disk, pool, options, ShardId::new(0), recovered.generation).await
+    ShardLog::start_alone(disk, pool, options, ShardId::new(0), recovered.generation).await
 }
 
 /// Journal files are allocated at startup. Those that fit are used, even if the disk fills up

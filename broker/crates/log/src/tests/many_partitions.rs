@@ -37,7 +37,7 @@ async fn start_empty(disk: &Storage) -> (ShardLog, Vec<NewPartition>) {
 async fn create_and_fill(disk: &Storage, random: &mut StdRng) -> Vec<Model> {
     let (shard, new) = start_empty(disk).await;
     let mut models = Vec::new();
-    for log in shard.create_partitions(new).await.into_values() {
+    for log in shard.create_logs(new).await.into_values() {
         let log = log.unwrap();
         let mut model = Model::default();
         for _ in 0..random.random_range(0..4) {
@@ -92,7 +92,7 @@ fn partitions_share_the_syncs_of_their_creation_and_of_a_start() {
     simulator.run(async {
         let (shard, new) = start_empty(&disk).await;
         let before = sim_disk.counters().syncs;
-        let created = shard.create_partitions(new).await;
+        let created = shard.create_logs(new).await;
         assert_eq!(created.len(), PARTITIONS);
         let syncs = sim_disk.counters().syncs - before;
         assert!(syncs < 10, "{syncs} syncs of files");
@@ -122,7 +122,7 @@ fn a_directory_that_is_there_already_is_left_alone() {
     simulator.run(async {
         let (shard, new) = start_empty(&disk).await;
         disk.create_dir_all("data/topic-3".as_ref()).await.unwrap();
-        let created = shard.create_partitions(new).await;
+        let created = shard.create_logs(new).await;
         assert_eq!(created.len(), PARTITIONS - 1);
         assert!(!created.contains_key(&partition(3)));
         assert!(disk.list("data/topic-3".as_ref()).await.unwrap().is_empty());
@@ -138,7 +138,7 @@ fn a_sync_that_fails_leaves_no_partition_to_be_opened() {
     simulator.run(async {
         let (shard, new) = start_empty(&disk).await;
         sim_disk.fail_nth(Operation::SyncTogether, 1, Fault::Device);
-        let created = shard.create_partitions(new).await;
+        let created = shard.create_logs(new).await;
         assert_eq!(created.len(), PARTITIONS);
         for log in created.into_values() {
             let error = log.map(|log| log.id()).unwrap_err();

@@ -491,13 +491,13 @@ fn a_segment_is_closed_when_its_time_is_up() {
             segment_jitter: jitter,
             ..config()
         };
-        log.set_config(config(Duration::ZERO));
+        log.reconfigure(config(Duration::ZERO));
         sleep(hour - Duration::from_secs(1)).await;
         assert!(!log.roll_if_due().await);
         sleep(Duration::from_secs(2)).await;
         assert!(log.roll_if_due().await);
         append(&log, 1).await;
-        log.set_config(config(hour));
+        log.reconfigure(config(hour));
         assert!(!log.roll_if_due().await, "never before half the time");
         assert_eq!(log.segments().len(), 2);
     });

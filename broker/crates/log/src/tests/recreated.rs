@@ -114,7 +114,7 @@ async fn start(disk: &Storage, world: &RefCell<World>, context: &str) -> Result<
         .await
         .unwrap();
     let pool = BufferPool::new(32 << 20);
-    let shard = ShardLog::start(
+    let shard = ShardLog::start_alone(
         disk.clone(),
         pool,
         small_options(),
@@ -127,7 +127,7 @@ async fn start(disk: &Storage, world: &RefCell<World>, context: &str) -> Result<
     for (&id, dir) in &topics.partitions {
         let start = recovered.partitions.get(&id).cloned();
         let config = LogConfig::default();
-        let log = shard.open_partition(id, dir, config, start).await;
+        let log = shard.load_log(id, dir, config, start).await;
         let log = log.unwrap_or_else(|error| panic!("{context}: {dir}: {error}"));
         logs.insert(dir.as_str(), log);
     }
@@ -168,7 +168,7 @@ async fn lives(
                     world.metadata.create()
                 };
                 let config = LogConfig::default();
-                let opened = shard.open_partition(id, DIR, config, None).await;
+                let opened = shard.load_log(id, DIR, config, None).await;
                 opened.unwrap_or_else(|error| panic!("{context}: {error}"))
             }
         };

@@ -127,7 +127,8 @@ impl Broker {
         let (mut started, mut logs) = (Vec::new(), Vec::new());
         for id in (0..shards).map(ShardId::new) {
             let pool = BufferPool::new(memory);
-            let shard = ShardLog::start(storage.clone(), pool, options.clone(), id, generation);
+            let shard =
+                ShardLog::start_alone(storage.clone(), pool, options.clone(), id, generation);
             let shard = shard.await.unwrap();
             shard.use_cache_ring();
             shard.let_cache_ring_grow();
@@ -135,7 +136,7 @@ impl Broker {
         }
         for ((index, config), shard) in (0..).zip(configs).zip(started.iter().cycle()) {
             let id = partition(index);
-            let log = shard.open_partition(id, &topics.partitions[&id], config.clone(), None);
+            let log = shard.load_log(id, &topics.partitions[&id], config.clone(), None);
             logs.push(log.await.unwrap());
         }
         sleep(Duration::from_secs(1)).await;

@@ -65,12 +65,12 @@ async fn start(storage: &Storage) -> BTreeMap<String, Extent> {
         ..LogOptions::default()
     };
     let (pool, shard) = (BufferPool::new(16 << 20), ShardId::new(0));
-    let shard = ShardLog::start(storage.clone(), pool, options, shard, recovered.generation);
+    let shard = ShardLog::start_alone(storage.clone(), pool, options, shard, recovered.generation);
     let shard = shard.await.unwrap();
     let mut extents = BTreeMap::new();
     for (id, dir) in topics.partitions {
         let start = recovered.partitions.get(&id).cloned();
-        let log = shard.open_partition(id, &dir, LogConfig::default(), start);
+        let log = shard.load_log(id, &dir, LogConfig::default(), start);
         let log = log.await.unwrap();
         let extent = (log.log_start_offset().get(), log.log_end_offset().get());
         extents.insert(dir, extent);

@@ -242,7 +242,7 @@ impl Partition {
     /// Starts the leader of a single-replica partition on an open log.
     pub fn lead(
         leader_epoch: LeaderEpoch,
-        config: &TopicConfig,
+        config: &corelog_config::released::TopicConfig,
         log: Rc<PartitionLog>,
         shard_log: ShardLog,
         metrics: Rc<ShardMetrics>,
@@ -251,7 +251,7 @@ impl Partition {
         let assignment = Assignment::alone(leader_epoch);
         Self::open(
             &assignment,
-            config,
+            &config.to_working(),
             log,
             shard_log,
             metrics,

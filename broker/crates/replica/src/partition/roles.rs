@@ -26,7 +26,7 @@ impl Partition {
         // partition at startup.
         if *inner.log.state().config() != log_config {
             inner.fsync_before_config_change();
-            inner.log.set_config(log_config);
+            inner.log.reconfigure(log_config);
         }
         inner.retention.set(RetentionRules::from(config));
         inner.mirror.set(assignment.mirror);

@@ -60,17 +60,17 @@ impl Rig {
         };
         let pool = BufferPool::new(64 << 20);
         let shard = ShardId::new(0);
-        let log = ShardLog::start(storage, pool, options, shard, recovered.generation)
+        let log = ShardLog::start_alone(storage, pool, options, shard, recovered.generation)
             .await
             .unwrap();
         let config = config(durability);
         let partition_log = log
-            .open_partition(ID, "topic-0", LogConfig::from(&config), None)
+            .load_log(ID, "topic-0", LogConfig::from(&config), None)
             .await
             .unwrap();
         let metrics = Rc::new(ShardMetrics::default());
-        let partition = Partition::lead(
-            LeaderEpoch::new(3),
+        let partition = Partition::open(
+            &Assignment::alone(LeaderEpoch::new(3)),
             &config,
             partition_log,
             log.clone(),

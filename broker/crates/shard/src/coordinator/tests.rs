@@ -55,7 +55,7 @@ impl Broker {
         assert!(recovered.suspects.is_empty(), "{:?}", recovered.suspects);
         let pool = BufferPool::new(4 << 20);
         let generation = recovered.generation;
-        let log = ShardLog::start(storage, pool.clone(), log_options(), SHARD, generation)
+        let log = ShardLog::start_alone(storage, pool.clone(), log_options(), SHARD, generation)
             .await
             .ok()?;
         let shard = Shard::new(ShardParts {

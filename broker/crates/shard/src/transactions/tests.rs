@@ -131,7 +131,7 @@ impl Broker {
             ..LogOptions::default()
         };
         let id = ShardId::new(0);
-        let log = ShardLog::start(storage, pool.clone(), options, id, recovered.generation);
+        let log = ShardLog::start_alone(storage, pool.clone(), options, id, recovered.generation);
         let shard = Shard::new(ShardParts {
             id,
             shards: 1,

@@ -126,7 +126,7 @@ async fn open(
         ..LogOptions::default()
     };
     let pool = BufferPool::new(8 << 20);
-    let shard_log = ShardLog::start(
+    let shard_log = ShardLog::start_alone(
         storage,
         pool,
         options,
@@ -136,9 +136,7 @@ async fn open(
     .await?;
     let config = LogConfig::from(&cluster.plan.config);
     let start = recovered.partitions.get(&ID).cloned();
-    let log = shard_log
-        .open_partition(ID, DIRECTORY, config, start)
-        .await?;
+    let log = shard_log.load_log(ID, DIRECTORY, config, start).await?;
     Ok((shard_log, log))
 }
 

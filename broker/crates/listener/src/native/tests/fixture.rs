@@ -70,7 +70,7 @@ impl Broker {
         assert!(recovered.suspects.is_empty(), "{:?}", recovered.suspects);
         let pool = BufferPool::new(MEMORY);
         let generation = recovered.generation;
-        let log = ShardLog::start(storage, pool.clone(), log_options(), SHARD, generation)
+        let log = ShardLog::start_alone(storage, pool.clone(), log_options(), SHARD, generation)
             .await
             .unwrap();
         let metrics = Rc::<ShardMetrics>::default();

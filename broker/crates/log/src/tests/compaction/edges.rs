@@ -104,7 +104,7 @@ fn a_compacted_log_is_smaller_and_merged_and_has_the_same_values() {
         let log = &rig.logs[&0];
         let bytes = log.size_bytes();
         assert!(log.state().segments().len() > 3);
-        log.set_config(LogConfig {
+        log.reconfigure(LogConfig {
             segment_bytes: 1 << 20,
             ..config()
         });
@@ -290,18 +290,18 @@ fn young_records_wait_and_old_ones_are_compacted_whatever_the_ratio() {
         };
         // The records are as old as the year 1970: the lags are taken from there.
         let age = Duration::from_millis(u64::try_from(corelog_runtime::unix_millis()).unwrap());
-        log.set_config(with(CompactionConfig {
+        log.reconfigure(with(CompactionConfig {
             min_dirty_ratio: 0.0,
             min_lag: age + Duration::from_secs(60),
             ..CompactionConfig::default()
         }));
         assert!(!compact_once(&rig).await, "too young");
-        log.set_config(with(CompactionConfig {
+        log.reconfigure(with(CompactionConfig {
             min_dirty_ratio: 1.0,
             ..CompactionConfig::default()
         }));
         assert!(!compact_once(&rig).await, "not dirty enough");
-        log.set_config(with(CompactionConfig {
+        log.reconfigure(with(CompactionConfig {
             min_dirty_ratio: 1.0,
             max_lag: Some(Duration::from_secs(60)),
             ..CompactionConfig::default()

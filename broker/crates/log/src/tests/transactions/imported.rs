@@ -260,11 +260,11 @@ fn a_transaction_that_is_opened_right_after_an_upgrade_outlives_a_kill() {
 async fn before_opening(disk: Storage) -> impl AsyncFn() -> Result<i64, LogError> {
     let recovered = recover(&disk, &known(1)).await.unwrap();
     let (pool, id) = (BufferPool::new(MEMORY), ShardId::new(0));
-    let shard = ShardLog::start(disk, pool, small_options(), id, recovered.generation);
+    let shard = ShardLog::start_alone(disk, pool, small_options(), id, recovered.generation);
     let shard = shard.await.unwrap();
     async move || {
         let found = recovered.partitions.get(&partition(0)).cloned();
-        let log = shard.open_partition(partition(0), "topic-0", LogConfig::default(), found);
+        let log = shard.load_log(partition(0), "topic-0", LogConfig::default(), found);
         Ok(log.await?.log_end_offset().get())
     }
 }
@@ -346,7 +346,7 @@ fn the_transactions_of_another_broker_s_coordinator_are_rejected() {
         let (id, config) = (partition(7), LogConfig::default());
         let opened = rig
             .shard
-            .open_partition(id, "__transaction_state-7", config, None);
+            .load_log(id, "__transaction_state-7", config, None);
         let Err(LogError::Suspect { reason, .. }) = opened.await else {
             panic!("it was not refused");
         };

@@ -221,13 +221,13 @@ impl Shard {
             ..LogOptions::default()
         };
         let (pool, shard) = (BufferPool::new(32 << 20), ShardId::new(0));
-        let log = ShardLog::start(storage, pool, options, shard, recovered.generation);
+        let log = ShardLog::start_alone(storage, pool, options, shard, recovered.generation);
         let (log, metrics) = (log.await.unwrap(), Rc::<ShardMetrics>::default());
         let topic = image.topic_by_id(TOPIC).unwrap();
         let (mut logs, mut partitions) = (Vec::new(), Vec::new());
         for index in 0..topic.partitions.len() {
             let (dir, config) = (format!("topic-{index}"), LogConfig::from(&*topic.config));
-            let opened = log.open_partition(id(index), &dir, config, None);
+            let opened = log.load_log(id(index), &dir, config, None);
             logs.push(opened.await.unwrap());
             partitions.push(Rc::new(Partition::open(
                 &assignment(broker, Leader::Nobody, Roles::FIRST),

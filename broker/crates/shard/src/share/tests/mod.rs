@@ -237,7 +237,7 @@ async fn start_shard(id: ShardId, mesh: MeshPort<ShardMessage>, disk: &Simulated
         lent_bytes: 4 << 20,
         ..LogOptions::default()
     };
-    let log = ShardLog::start(storage, pool.clone(), options, id, recovered.generation);
+    let log = ShardLog::start_alone(storage, pool.clone(), options, id, recovered.generation);
     let shard = Shard::new(ShardParts {
         id,
         shards: SHARDS,

@@ -78,7 +78,7 @@ fn a_follower_reports_the_records_at_the_limit_after_their_fsync() {
         rig.partition
             .inner
             .log
-            .set_config(LogConfig::from(&limited("memory", 5)));
+            .reconfigure(LogConfig::from(&limited("memory", 5)));
         let reported = || rig.partition.reached().unwrap().durable_end_offset.get();
         for base in [0, 3] {
             let append = FollowerCommand::Append(batch_of_three(base, base));
