@@ -178,6 +178,12 @@ fn decompress_snappy_block(
 /// Decompresses in one call into a buffer that doubles until the output fits: unlike streaming,
 /// this takes no window of the size that the frame's header claims (128 MiB at level 22).
 fn decompress_zstd(input: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<(), CompressionError> {
+    let mut frames = input;
+    while !frames.is_empty() {
+        check_zstd_magic(frames)?;
+        let bytes = zstd_safe::find_frame_compressed_size(frames).map_err(zstd_error)?;
+        frames = frames.get(bytes..).unwrap_or_default();
+    }
     let mut context = zstd_safe::DCtx::create();
     let mut capacity = ZSTD_FIRST_BYTES
         .max(input.len().saturating_mul(4))
@@ -193,12 +199,28 @@ fn decompress_zstd(input: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<(), 
                 capacity = capacity.saturating_mul(2).min(limit);
             }
             Err(ZSTD_OUTPUT_TOO_SMALL) => return Err(CompressionError::TooLarge { limit }),
-            Err(code) => {
-                return Err(CompressionError::Zstd {
-                    reason: zstd_safe::get_error_name(code),
-                });
-            }
+            Err(code) => return Err(zstd_error(code)),
         }
+    }
+}
+
+/// Accepts only the two kinds of frame in RFC 8878: compressed and skippable.
+///
+/// Any crate in a build can turn on zstd's legacy decoders, as librdkafka does. They ignore the
+/// limit on windows, and a consumer without them could not read what they accept.
+pub(super) fn check_zstd_magic(frame: &[u8]) -> Result<(), CompressionError> {
+    match frame.first_chunk().copied().map(u32::from_le_bytes) {
+        // zstd itself reports a frame that ends within its magic number.
+        Some(0xFD2F_B528 | 0x184D_2A50..=0x184D_2A5F) | None => Ok(()),
+        Some(_) => Err(CompressionError::Zstd {
+            reason: "not a frame of zstd 0.8 or later",
+        }),
+    }
+}
+
+fn zstd_error(code: usize) -> CompressionError {
+    CompressionError::Zstd {
+        reason: zstd_safe::get_error_name(code),
     }
 }
 

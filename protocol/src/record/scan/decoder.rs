@@ -7,7 +7,7 @@ use super::lz4::Lz4Reader;
 use super::{STEP_BYTES, ScanError, ScanRules};
 use crate::Compression;
 use crate::record::compression::{
-    XERIAL_HEADER, XERIAL_MAGIC_BYTES, snappy_output_bytes, take_xerial_block,
+    XERIAL_HEADER, XERIAL_MAGIC_BYTES, check_zstd_magic, snappy_output_bytes, take_xerial_block,
 };
 use crate::record::{BatchError, BatchView, CompressionError};
 
@@ -131,6 +131,9 @@ impl<'a> Decoder<'a> {
                 context,
                 is_in_frame,
             } => {
+                if !*is_in_frame {
+                    check_zstd_magic(input)?;
+                }
                 let mut from = InBuffer::around(&input[..input.len().min(STEP_BYTES)]);
                 let mut to = OutBuffer::around(output(buffer, STEP_BYTES));
                 let wanted = context.decompress_stream(&mut to, &mut from);

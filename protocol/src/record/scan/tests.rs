@@ -255,3 +255,26 @@ fn strict_framing_rejects_what_kafkas_consumer_cannot_read() {
         assert_eq!(lenient.ok(), consumed(&plain), "{problem}");
     }
 }
+
+#[test]
+fn legacy_zstd_frames_are_refused_in_every_position() {
+    let plain = plain_batch(&mut StdRng::seed_from_u64(0), 0..4);
+    let records = view(&plain).records_bytes();
+    // A frame of zstd 0.7: its header, one raw block, and the block that ends it.
+    let length = u8::try_from(records.len()).unwrap();
+    let header = [0x27, 0xB5, 0x2F, 0xFD, 0, 0, 0x40, 0, length];
+    let legacy = [&header, records, &[0xC0, 0, 0]].concat();
+    // `kafka-protocol` turns on the legacy decoders in tests, as librdkafka does in the package.
+    assert_eq!(zstd::decode_all(&legacy[..]).unwrap(), records);
+
+    let skippable = vec![0x5F, 0x2A, 0x4D, 0x18, 1, 0, 0, 0, 7];
+    let memory = &mut DecoderMemory::default();
+    for before in [Vec::new(), compress(Zstd, &[]), skippable] {
+        for (frame, is_read) in [(&legacy, false), (&compress(Zstd, records), true)] {
+            let batch = with_records(&plain, Zstd, &[&before[..], frame].concat());
+            assert_eq!(consumed(&batch).is_some(), is_read, "after {before:?}");
+            let scan = scanned(&batch, ScanRules::default(), memory);
+            assert_eq!(scan.is_ok(), is_read, "after {before:?}");
+        }
+    }
+}
