@@ -2,8 +2,8 @@
 //! if the sources have uncommitted changes.
 //!
 //! The load test and the command line symlink to this file. Without git, or in a source archive,
-//! only the version is shown. Debug builds omit the commit, so that a commit does not force a
-//! rebuild.
+//! only the version is shown, unless `BUILT_REVISION` names the commit. Debug builds omit the
+//! commit, so that a commit does not force a rebuild.
 
 use std::path::Path;
 use std::process::Command;
@@ -15,7 +15,7 @@ fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     let version = variable("CARGO_PKG_VERSION");
     let origin = match variable("PROFILE").as_str() {
-        "release" => packed().or_else(checked_out),
+        "release" => given().or_else(packed).or_else(checked_out),
         _ => Some("debug build".to_owned()),
     };
     let version = match origin {
@@ -29,6 +29,11 @@ fn main() {
 
 fn variable(name: &str) -> String {
     std::env::var(name).unwrap_or_default()
+}
+
+fn given() -> Option<String> {
+    println!("cargo::rerun-if-env-changed=BUILT_REVISION");
+    Some(variable("BUILT_REVISION")).filter(|it| !it.is_empty())
 }
 
 fn packed() -> Option<String> {

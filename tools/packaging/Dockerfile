@@ -4,6 +4,8 @@ FROM docker.io/library/rust:1-slim-trixie AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends g++ make python3
 WORKDIR /source
 COPY . .
+# The commit that `--version` shows. `build.sh docker` passes it.
+ARG BUILT_REVISION
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
     CARGO_PROFILE_RELEASE_DEBUG=false tools/packaging/build.sh --out /programs programs
 

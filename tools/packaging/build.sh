@@ -39,9 +39,8 @@ if [[ -z $bins || -e $bins/corelog-bench || " ${wanted[*]} " == *" archive "* ]]
     packages+=(corelog-bench) features=(--features=corelog-bench/kafka-zstd)
 fi
 if [ -z "$bins" ] && [ "${wanted[*]}" != docker ]; then
-    (cd "$top" && cargo build --release --locked --package=corelog-broker --package=corelog)
-    # In the same call, librdkafka's features of zstd would reach the broker.
-    (cd "$top" && cargo build --release --locked --package=corelog-bench "${features[@]}")
+    # In separate calls, librdkafka's features of zstd would have the broker's crates compiled twice.
+    (cd "$top" && cargo build --release --locked "${packages[@]/#/--package=}" "${features[@]}")
     bins=${CARGO_TARGET_DIR:-$top/target}/release
 fi
 if [ -n "$bins" ]; then
@@ -127,6 +126,14 @@ archive() {
     tar --create --gzip --file "$out/$name.tar.gz" --owner 0 --group 0 --sort name --directory "$work" "$name"
 }
 
+# The commit and its date for `--version`, because .git is not copied into the container.
+revision() (
+    cd "$top"
+    git ls-files --error-unmatch Cargo.toml > /dev/null 2>&1 || exit 0
+    changes=$(git status --porcelain)
+    git log -1 --abbrev=12 --date=short --format="%h${changes:+-dirty} %cd"
+)
+
 docker_image() {
     if [ -n "$bins" ]; then
         # Docker 20.10 has no --build-context, so the stage `programs` is replaced in a copy of the Dockerfile.
@@ -142,7 +149,8 @@ docker_image() {
         docker build --tag "corelog:$version" "$context"
     else
         # The cache mounts need BuildKit, which is the default only from Docker 23.
-        DOCKER_BUILDKIT=1 docker build --file "$here/Dockerfile" --tag "corelog:$version" "$top"
+        DOCKER_BUILDKIT=1 docker build --file "$here/Dockerfile" --tag "corelog:$version" \
+            --build-arg "BUILT_REVISION=$(revision)" "$top"
     fi
     # The image's C library may be older than this machine's.
     docker run --rm "corelog:$version" --version
