@@ -332,4 +332,6 @@ impl<'de> VariantAccess<'de> for Variant<'_, 'de> {
 }
 
 #[cfg(test)]
+mod samples;
+#[cfg(test)]
 mod tests;

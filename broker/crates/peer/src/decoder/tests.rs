@@ -2,85 +2,15 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::net::SocketAddr;
-use std::time::Duration;
 
 use bytes::Bytes;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
 use super::decode;
-
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
-enum Value {
-    Unit,
-    UnitStruct(Empty),
-    Unsigned(u8, u16, u32, u64),
-    Signed(i8, i16, i32, i64),
-    Wide(u128, i128),
-    Float(f32, f64),
-    Text(String, char),
-    Binary(Bytes),
-    List(Vec<Result<(), bool>>),
-    Map(BTreeMap<u32, Option<Id>>),
-    Struct { after: Duration, known: Known },
-    Address(SocketAddr),
-    Untagged(Vec<Untagged>),
-}
-
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct Empty;
-
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct Id(u32);
-
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct Known {
-    #[serde(default)]
-    id: u8,
-}
-
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
-#[serde(untagged)]
-enum Untagged {
-    Number(i8),
-    Map(BTreeMap<String, Vec<u8>>),
-}
-
-fn with_length(length: usize) -> [Value; 4] {
-    [
-        Value::Text("x".repeat(length), 'é'),
-        Value::Binary(vec![0xff; length].into()),
-        Value::List(vec![Ok(()); length]),
-        Value::Map((0..length as u32).map(|it| (it, None)).collect()),
-    ]
-}
-
-fn small_values() -> impl Iterator<Item = Value> {
-    let values = [
-        Value::Unit,
-        Value::UnitStruct(Empty),
-        Value::Unsigned(u8::MAX, u16::MAX, u32::MAX, u64::MAX),
-        Value::Signed(i8::MIN, i16::MIN, i32::MIN, i64::MIN),
-        Value::Signed(-1, -32, i32::MAX, i64::MAX),
-        Value::Wide(u128::MAX, i128::MIN),
-        Value::Float(0.1, -0.1),
-        Value::List(vec![Err(true), Err(false)]),
-        Value::Map([(1, Some(Id(2)))].into()),
-        Value::Struct {
-            after: Duration::new(1, 2),
-            known: Known { id: 3 },
-        },
-        Value::Address(([127, 0, 0, 1], 9092).into()),
-        Value::Untagged(vec![
-            Untagged::Number(-1),
-            Untagged::Map([("a".into(), vec![1])].into()),
-        ]),
-    ];
-    values.into_iter().chain(with_length(2))
-}
+use super::samples::{Known, Value, small_values, with_length};
+use super::tokens::Tokens;
 
 fn by_rmp_serde<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
@@ -173,4 +103,12 @@ fn a_length_beyond_the_message_is_refused() {
         assert!(decode::<Bytes>(&bytes).is_err());
         assert_eq!(after_unknown_field(&bytes), None);
     }
+}
+
+/// serde would reserve up to 1 MiB at each level of nesting.
+#[test]
+fn no_visitor_is_told_of_more_elements_than_there_are_bytes() {
+    assert_eq!(Tokens::new(b"\x92\0\0").enter_array().unwrap(), 2);
+    assert!(Tokens::new(b"\x93\0\0").enter_array().is_err());
+    assert!(Tokens::new(b"\xde\xff\xff").enter_map().is_err());
 }

@@ -195,6 +195,10 @@ impl<'de> Tokens<'de> {
 
     /// Counts a level of nesting, and returns its `length`.
     pub(super) fn enter(&mut self, length: usize) -> Result<usize, DecodeError> {
+        // Visitors reserve memory for this many elements, each of which takes at least a byte.
+        if length > self.rest.len() {
+            return Err(malformed());
+        }
         if self.depth + 1 == DEPTH_LIMIT {
             return Err(DecodeError::custom(
                 "depth limit exceeded: the message is nested too deeply",
