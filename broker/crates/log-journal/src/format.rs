@@ -18,6 +18,8 @@ pub(crate) const COPY_MAGIC: u32 = u32::from_le_bytes(*b"CLJC");
 /// Copies start at multiples of this.
 pub(crate) const COPY_ALIGNMENT: usize = 8;
 pub const FORMAT_VERSION: u16 = 3;
+/// No journal reaches this sequence. Decoders refuse higher ones, so recovery can add to any.
+pub const MAX_SEQUENCE: u64 = i64::MAX as u64;
 pub const GROUP_HEADER_BYTES: usize = size_of::<GroupHeaderBytes>();
 pub const ENTRY_HEADER_BYTES: usize = size_of::<EntryHeaderBytes>();
 
@@ -216,9 +218,15 @@ impl GroupHeader {
 
     pub(crate) fn decode_as(magic: u32, bytes: &[u8]) -> Option<GroupHeader> {
         let (header, _) = GroupHeaderBytes::ref_from_prefix(bytes).ok()?;
+        let sequences = [
+            header.sequence,
+            header.flushed_sequence,
+            header.written_sequence,
+        ];
         let intact = header.magic.get() == magic
             && header.version.get() == FORMAT_VERSION
-            && header.header_crc.get() == header.checksum();
+            && header.header_crc.get() == header.checksum()
+            && sequences.iter().all(|it| it.get() <= MAX_SEQUENCE);
         intact.then(|| GroupHeader {
             shard: header.shard.get(),
             generation: header.generation.get(),
@@ -536,5 +544,20 @@ mod tests {
         let mut entries = Entries::new(&newer, &body);
         assert_eq!(entries.next(), Some(Err(MalformedBody)));
         assert_eq!(entries.next(), None);
+    }
+
+    #[test]
+    fn a_sequence_that_would_overflow_is_refused_despite_its_checksum() {
+        for (sequence, is_valid) in [(MAX_SEQUENCE, true), (u64::MAX, false)] {
+            let mut headers = [group(); 3];
+            headers[0].sequence = sequence;
+            headers[1].flushed_sequence = sequence;
+            headers[2].written_sequence = sequence;
+            for header in headers {
+                let mut bytes = [0; GROUP_HEADER_BYTES];
+                header.encode(&mut bytes);
+                assert_eq!(GroupHeader::decode(&bytes), is_valid.then_some(header));
+            }
+        }
     }
 }

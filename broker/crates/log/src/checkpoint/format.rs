@@ -15,6 +15,7 @@ use corelog_log_core::partition::{Manifest, PartitionStart};
 use corelog_log_core::paths::JOURNAL_FOLDER;
 use corelog_log_core::producers::is_coherent;
 use corelog_log_core::transactions::Checkpointed;
+use corelog_log_journal::format::MAX_SEQUENCE;
 use corelog_protocol::{LeaderEpoch, Offset};
 use corelog_types::{FieldReader, TopicPartition};
 use crc32c::crc32c;
@@ -175,7 +176,11 @@ impl Checkpoint {
         if fields.u32() != Some(crc32c(fields.rest())) {
             return Err("damaged (its checksum is wrong)".to_owned());
         }
-        Checkpoint::decode_body(&mut fields, format).ok_or_else(cut)
+        let checkpoint = Checkpoint::decode_body(&mut fields, format).ok_or_else(cut)?;
+        if checkpoint.covered_sequence.max(checkpoint.flushed_sequence) > MAX_SEQUENCE {
+            return Err("damaged (a journal sequence is out of range)".to_owned());
+        }
+        Ok(checkpoint)
     }
 
     fn decode_body(fields: &mut FieldReader<'_>, format: u16) -> Option<Checkpoint> {
@@ -327,5 +332,14 @@ mod tests {
                 "length {length}"
             );
         }
+    }
+
+    #[test]
+    fn a_sequence_that_would_overflow_is_refused_despite_its_checksum() {
+        let (mut covered, mut flushed) = (checkpoint(), checkpoint());
+        covered.covered_sequence = u64::MAX;
+        flushed.flushed_sequence = u64::MAX;
+        assert!(Checkpoint::decode(&covered.encode()).is_err());
+        assert!(Checkpoint::decode(&flushed.encode()).is_err());
     }
 }
