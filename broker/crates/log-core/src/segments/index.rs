@@ -257,6 +257,11 @@ impl SegmentIndex {
         if index.times.is_empty() && !index.offsets.is_empty() {
             return None; // both indexes get their first entry together
         }
+        // Every entry must name an offset that a record can have, so one with an offset after it.
+        let last = index.offsets.last().map(|it| it.0);
+        if let Some(relative) = last.max(index.times.last().map(|it| it.1)) {
+            base_offset.checked_add(i64::from(relative) + 1)?;
+        }
         index.largest_timestamp = index.times.last().copied();
         index.bytes_since_entry =
             segment_bytes - index.offsets.last().map_or(0, |last| u64::from(last.1));
@@ -382,5 +387,17 @@ mod tests {
             None,
             "positions that descend"
         );
+    }
+
+    #[test]
+    fn an_entry_beyond_the_largest_offset_is_rejected() {
+        let decode = |in_offsets, in_times| {
+            let offsets = [0, 0, 0, in_offsets, 0, 0, 0, 1];
+            let times = [0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, in_times];
+            SegmentIndex::decode(Offset::new(i64::MAX - 5), 4096, 100, &offsets, &times)
+        };
+        assert!(decode(4, 4).is_some());
+        assert_eq!(decode(6, 4), None);
+        assert_eq!(decode(4, 6), None);
     }
 }
