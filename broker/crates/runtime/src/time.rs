@@ -117,7 +117,7 @@ pub(crate) fn real_unix_millis() -> i64 {
 
 #[expect(unsafe_code, reason = "`std::time` takes three times the instructions")]
 #[inline]
-fn read_clock(clock: libc::clockid_t) -> libc::timespec {
+pub(crate) fn read_clock(clock: libc::clockid_t) -> libc::timespec {
     let mut time = libc::timespec {
         tv_sec: 0,
         tv_nsec: 0,

@@ -11,8 +11,6 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
-use rustix::time::{ClockId, clock_gettime};
-
 use super::backend::{self, Backend};
 use super::time::real_unix_millis;
 
@@ -119,7 +117,7 @@ pub fn boot_millis() -> i64 {
     match backend::current() {
         Some(Backend::Simulated(core)) => (core.local_now().as_nanos() / 1_000_000) as i64,
         Some(Backend::Real) | None => {
-            let time = clock_gettime(ClockId::Boottime);
+            let time = super::time::read_clock(libc::CLOCK_BOOTTIME);
             time.tv_sec * 1000 + time.tv_nsec / 1_000_000
         }
     }
