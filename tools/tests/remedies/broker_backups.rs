@@ -73,6 +73,7 @@ fn newer_records_are_saved_before_a_checkpoint_is_restored() {
     let name = "journal/start.checkpoint";
     restore_beside_newer_segments(&[name], |site, dir| {
         corrupt(&dir.join(name));
+        site.refusal_of(3, "Copy the directory first");
         site.output(&format!("log repair {}", dir.display())).1
     });
 }

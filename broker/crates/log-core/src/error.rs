@@ -275,7 +275,7 @@ pub enum RecoveryError {
     },
     /// A checkpoint that must exist is missing or damaged. Treating it as empty would throw
     /// acknowledged records away.
-    #[error("the checkpoint {} is {problem}; restore it from a backup of the data directory, or move the directory away to start empty", .path.display())]
+    #[error("the checkpoint {} is {problem}; restore it from a backup of the data directory, or move the directory away to start empty. Copy the directory first: a backup's checkpoint discards all newer records, which `corelog log dump --records COPY` then still shows", .path.display())]
     Checkpoint {
         /// The file.
         path: PathBuf,
