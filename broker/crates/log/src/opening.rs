@@ -463,7 +463,7 @@ impl LogLoader<'_> {
         }
         let is_marked = entries.iter().any(|it| it.name == LOST_OFFSETS);
         let was_compacted = self.is_compacted(&entries);
-        // Only compaction and repairs raise this offset.
+        // Only compaction and repairs raise this offset, here or on the log that this one copied.
         let dropped_end = start.dropped_tombstones_end;
         let was_repaired = view.was_repaired
             || !was_compacted && dropped_end > Offset::ZERO && dropped_end >= start.log_start;
