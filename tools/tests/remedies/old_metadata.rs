@@ -7,7 +7,7 @@ use super::site::*;
 
 /// Follows the advice for a topic that broker 3 holds and the metadata does not know.
 fn write_again(site: &Site, topic: &str) {
-    site.until_logged(3, "recreate the topic and write its records again");
+    site.until_logged(3, "move its directories from `data` to `quarantine`");
     let quarantine = site.cluster.data_dir(3).join("quarantine");
     if site.folder(3, topic).exists() {
         fs::create_dir_all(&quarantine).unwrap();
@@ -71,10 +71,10 @@ fn a_single_brokers_metadata_from_a_backup_keeps_newer_records_and_topics() {
     site.produce("single later", 30..40);
     site.kill(&[3]);
     fs::remove_file(dir.join("metadata/snapshot")).unwrap();
-    site.refusal_of(3, "restore `metadata`");
+    site.refusal_of(3, "restore `metadata` and run `corelog cluster recover`");
     site.until_printed(
         &format!("log verify {}", dir.display()),
-        "needs `metadata` and `meta.properties` from a backup",
+        "needs `metadata` and `meta.properties` from a backup, and then `corelog cluster recover`",
     );
     copy_folder(&backup.join("metadata"), &dir.join("metadata"));
     fs::copy(backup.join("meta.properties"), dir.join("meta.properties")).unwrap();

@@ -21,7 +21,8 @@ pub enum MetadataError {
     },
     #[error(
         "metadata/snapshot is missing although the data directory was used before (there is `{found}`): \
-         restore `metadata`; or, if this node belongs to a cluster, list the others in `cluster.nodes`, and it \
+         restore `metadata` and run `corelog cluster recover`, if this is the only node; \
+         or, if this node belongs to a cluster, list the others in `cluster.nodes`, and it \
          copies theirs; or start with an empty data directory, and lose the partitions of this one"
     )]
     SnapshotMissing { found: String },

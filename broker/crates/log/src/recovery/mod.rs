@@ -389,7 +389,8 @@ fn report_unknown_topics(unknown: &BTreeSet<TopicPartition>, dir: &Path) {
             %topic_id,
             set_aside = %dir.display(),
             "the journal holds records of a topic that the metadata does not know; they are not \
-             served: restore the metadata and the set-aside journals from before this start, or \
+             served: move its directories from `data` to `quarantine` unless they are there, read \
+             each with `corelog log dump --records DIRECTORY`, then \
              recreate the topic and write its records again"
         );
     }

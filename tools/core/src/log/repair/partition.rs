@@ -89,7 +89,7 @@ impl Repair<'_> {
 
     fn repair(&mut self) -> anyhow::Result<()> {
         let id = match owner_of(self.folder) {
-            Ok(id) => id,
+            Ok(id) => id.or_else(|| assigned_to(self.root, &self.folder.name())),
             Err(error) => {
                 self.leave_unreadable(&self.folder.path.join(METADATA), &error);
                 return Ok(());
@@ -658,6 +658,12 @@ pub(crate) fn owner_of(dir: &PartitionDirectory) -> io::Result<Option<TopicParti
             partition: PartitionIndex::try_from(index.parse::<i32>().ok()?).ok()?,
         })
     }))
+}
+
+/// The partition for which a broker opens the directory `name`, if that names no topic.
+fn assigned_to(root: &Path, name: &str) -> Option<TopicPartition> {
+    let mut here = check_metadata(root).ok()??.here.into_iter();
+    here.find_map(|(id, folder)| (folder == name).then_some(id))
 }
 
 fn is_only_replica(root: &Path, id: TopicPartition) -> bool {

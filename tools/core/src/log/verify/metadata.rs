@@ -15,7 +15,8 @@ use crate::log::place::PartitionDirectory;
 /// No repair can make up metadata or records.
 const RESTORE_METADATA: &str = "a node of a cluster copies the metadata from the controller at its next start, after \
                                 `corelog cluster recover --join` if it has another directory's metadata; a \
-                                single broker needs `metadata` and `meta.properties` from a backup";
+                                single broker needs `metadata` and `meta.properties` from a backup, and then \
+                                `corelog cluster recover`, or it drops new records as duplicates";
 const RESTORE_PARTITION: &str = "a partition with other replicas is copied from them after the next start; \
                                  otherwise restore its directory from a backup. Without one, export the \
                                  topic's other partitions with `corelog consume TOPIC -e -p PARTITION \
