@@ -175,7 +175,10 @@ fn with_recovery_gap(image: &MetadataImage) -> Result<MetadataImage, MetadataErr
             partition.released.clear();
         }
     }
-    let next = ProducerId::new(image.next_producer_id.get() + i64::from(RECOVERY_GAP));
+    // This copy may have been recovered before. If producers got those ids again, the logs would
+    // take their records for duplicates. So their gap is random, and far below `RANDOM_STARTS`.
+    let gap = i64::from(RECOVERY_GAP) + (corelog_runtime::random_u64() % (1 << 36)).cast_signed();
+    let next = ProducerId::new(image.next_producer_id.get() + gap);
     records.push(MetadataRecord::ProducerIdsAllocated { next });
     let offset = image.offset + i64::from(RECOVERY_GAP);
     let epoch = image.epoch.saturating_add(RECOVERY_EPOCH_GAP);

@@ -80,7 +80,7 @@ fn a_recovered_copy_leads_alone_beyond_all_that_was_given_out() {
     );
     assert_eq!((store.cluster_id(), topic_count(&image)), (CLUSTER, 2));
     assert_eq!(image.offset, 3 + i64::from(RECOVERY_GAP));
-    assert_eq!(image.next_producer_id.get(), 1000 + i64::from(RECOVERY_GAP));
+    assert!(image.next_producer_id.get() >= 1000 + i64::from(RECOVERY_GAP));
     for partition in image.topics().flat_map(|topic| &topic.partitions) {
         assert_eq!(partition.leader_epoch.get(), RECOVERY_EPOCH_GAP);
     }
@@ -141,4 +141,16 @@ fn a_copy_that_left_knows_its_topics_until_it_is_sent_the_recovered_ones() {
     assert_eq!(topic_count(&store.image()), 1);
     let installed = simulator.run(store.install_snapshot(&recovered.encode()));
     assert_eq!(installed.unwrap(), recovered);
+}
+
+#[test]
+fn a_later_recovery_of_the_same_copy_gives_out_other_producer_ids() {
+    let [first, later] = [2, 3].map(|seed| {
+        let (mut simulator, disk) = survivor(seed);
+        simulator.run(async {
+            force_single_voter(&disk).await;
+            open(&disk, NEVER).await.image().next_producer_id.get()
+        })
+    });
+    assert!(later.abs_diff(first) > 1_000_000, "{first}, {later}");
 }
