@@ -14,6 +14,7 @@ mod message_pack;
 mod native_request;
 mod record_batch;
 mod tiered_object;
+mod tiered_text;
 
 use std::sync::LazyLock;
 use std::{env, fs, path::Path};
@@ -44,7 +45,8 @@ macro_rules! targets {
 }
 
 targets! {
-    kafka_request native_request record_batch message_pack journal checkpoint index tiered_object
+    kafka_request native_request record_batch message_pack journal checkpoint index
+    tiered_object tiered_text
 }
 
 /// No input of a few kilobytes justifies more. The process's limit misses memory that is never touched.

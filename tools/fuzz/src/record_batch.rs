@@ -7,8 +7,8 @@ use corelog_protocol::record::scan::{
     CompressedScan, DecoderMemory, ScanRules, ScannedRecord, scan_uncompressed,
 };
 use corelog_protocol::record::{
-    BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES, BatchView, CRC_COVERS_FROM, EndMarker, Filter,
-    split_batches,
+    BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES, BatchBuilder, BatchView, CRC_COVERS_FROM, EndMarker,
+    Filter, Header, split_batches,
 };
 use corelog_protocol::{Compression, Timestamp};
 
@@ -131,5 +131,22 @@ fn view(bytes: &[u8]) -> BatchView<'_> {
 pub fn seeds(fixtures: &[Fixture]) -> Vec<Vec<u8>> {
     let files = ending_with(fixtures, &[".bin", ".log"]);
     let batches = files.flat_map(|it| split_batches(it).flatten().take(4));
-    batches.map(|it| it.bytes().to_vec()).collect()
+    // In a large batch, nearly every mutation hits a value, which no parser reads.
+    let small = batches
+        .map(|it| it.bytes().to_vec())
+        .filter(|it| it.len() < 1024);
+    small
+        .chain(Compression::ALL.iter().copied().map(with_every_field))
+        .collect()
+}
+
+fn with_every_field(codec: Compression) -> Vec<u8> {
+    let mut builder = BatchBuilder::new(codec, 1024);
+    for value in [Some(&b"v"[..]), None] {
+        let headers = ["header", "größe"].map(|key| Header { key, value });
+        builder
+            .append(Timestamp::new(1), value, value, &headers)
+            .expect("it is small");
+    }
+    builder.finish(None).to_vec()
 }

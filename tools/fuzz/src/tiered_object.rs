@@ -1,13 +1,12 @@
-//! An input is what an object store may return: an object of records, a producer snapshot, the
-//! content of a JSON file, or a key. `broker/docs/on_disk_format.md` shows the bytes.
+//! An input is an object of records or a producer snapshot, as `broker/docs/on_disk_format.md` shows them.
 
 use bytes::Buf;
 use corelog_log_core::producers::{example_producers_in_transactions, is_coherent};
 use corelog_protocol::{LeaderEpoch, Offset, Timestamp};
-use corelog_remote::*;
+use corelog_remote::{ObjectName, ProducerSnapshot, RemoteObject, Trailer};
 use crc32c::crc32c;
 
-use crate::fixture::{Fixture, ending_with};
+use crate::fixture::Fixture;
 use crate::{field, set_field};
 
 // Distances from the end of an object.
@@ -25,11 +24,6 @@ pub fn check(input: &[u8]) {
         if let Ok(snapshot) = ProducerSnapshot::parse(&bytes) {
             assert_eq!(snapshot.encode(), bytes);
             is_coherent(&snapshot.producers);
-        }
-    } else if let Ok(text) = str::from_utf8(input) {
-        match text.split_at_checked(1) {
-            Some((kind, content)) if content.starts_with('{') => json(kind, content),
-            _ => _ = key(text),
         }
     }
 }
@@ -78,56 +72,11 @@ fn seal_trailer(bytes: &mut [u8]) -> Option<()> {
     Some(())
 }
 
-/// A file is parsed completely before its key is compared.
-fn json(kind: &str, content: &str) {
-    let crc = crc32c(content.as_bytes());
-    let file = format!("{{\"version\":1,\"crc32c\":{crc},\"content\":{content}}}\n").into_bytes();
-    match kind {
-        "0" => _ = ClusterSnapshot::parse(&file, ""),
-        "1" => _ = GroupsFile::parse(&file, ""),
-        "2" => _ = SettingsFile::parse(&file, ""),
-        "3" => _ = BackupManifest::parse(&file, ""),
-        "4" => _ = RestoreReceipt::parse(&file, ""),
-        "5" => _ = LeaseFile::parse(&file),
-        _ => {
-            let log = ClusterPrefix::new("c").parse_log("orders.00000000000000ff");
-            _ = TopicFile::parse(content.as_bytes(), &log.expect("the name is valid"));
-        }
-    }
-}
-
-fn key(key: &str) -> Option<()> {
-    let mut folders = key.split('/');
-    let cluster = ClusterPrefix::parse(folders.next()?)?;
-    cluster.parse_snapshot(key);
-    cluster.parse_owner_marker(key);
-    cluster.parse_groups_marker(key);
-    cluster.parse_group_offsets(key);
-    let Some(log) = cluster.parse_log(folders.next()?) else {
-        return BackupPrefix::parse(&cluster, folders.next()?)?
-            .parse_key(key)
-            .map(drop);
-    };
-    log.parse_producer_snapshot(key);
-    log.parse_start_marker(key);
-    let (partition, object) = log.parse_object(key, 0)?;
-    assert_eq!(log.object(partition, &object.name), key);
-    Some(())
-}
-
 pub fn seeds(fixtures: &[Fixture]) -> Vec<Vec<u8>> {
     let snapshot =
         ProducerSnapshot::new(Offset::ZERO, example_producers_in_transactions()).encode();
     let mut seeds = vec![snapshot[..snapshot.len() - 4].to_vec()];
-    for Fixture { path, bytes } in fixtures {
-        seeds.extend(path.rsplit_once("/remote/").map(|(_, key)| key.into()));
-        seeds.extend(bytes.ends_with(b"CLRO").then(|| bytes.clone()));
-    }
-    for file in ending_with(fixtures, &["_v1.json"]).flat_map(str::from_utf8) {
-        let content = file
-            .split_once("\"content\":")
-            .and_then(|it| it.1.strip_suffix("}\n"));
-        seeds.extend((0..=6).map(|kind| format!("{kind}{}", content.unwrap_or(file)).into()));
-    }
+    let objects = fixtures.iter().filter(|it| it.bytes.ends_with(b"CLRO"));
+    seeds.extend(objects.map(|it| it.bytes.clone()));
     seeds
 }
