@@ -5,6 +5,7 @@ use std::fs;
 
 use corelog_client::{Producer, ProducerRecord};
 
+use super::damaged_logs::with_extension;
 use super::site::*;
 use crate::harness::console::Console;
 
@@ -136,4 +137,26 @@ fn moving_another_brokers_transactions_away_loses_nothing() {
     site.restart(3);
     site.repeat("transaction list");
     commit_and_find(&site, &begin(&site, "any", 10), 11);
+}
+
+/// The repair cuts the last segment to nothing, and then writes a marker into it.
+#[test]
+fn a_repair_ends_a_transaction_in_a_segment_that_it_has_emptied() {
+    let mut site = Site::start("");
+    site.create("orders", &ALL, "");
+    let producer = begin(&site, "any", 0);
+    site.produce("orders", 1..30);
+    commit_and_find(&site, &producer, 30);
+    site.stop(&[3]);
+    let last = with_extension(&site.folder(3, "orders"), "log")
+        .pop()
+        .unwrap();
+    fs::write(&last, &fs::read(&last).unwrap()[..30]).unwrap();
+    let dir = site.cluster.data_dir(3);
+    site.run(&format!(
+        "log repair {} --partition orders-0 --accept --apply",
+        dir.display()
+    ));
+    site.cluster.run(&[3]);
+    site.assert_all_hold("orders", &ALL, 0..30);
 }

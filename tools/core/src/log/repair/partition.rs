@@ -634,7 +634,8 @@ fn write_markers(
         bytes: endings.markers.len() as u64,
     };
     replace(path, &endings.markers)?;
-    quarantine.perform(&reindex(&segment))?;
+    // The segment had no batch, and this repair may have quarantined its indexes already.
+    quarantine.perform(&[RepairAction::WriteIndexes(path.to_owned(), base_offset)])?;
     let list: Vec<u8> = endings.entries.iter().flat_map(Aborted::encode).collect();
     quarantine.replace_list(&txn_index::path_of(&segment), &list)
 }
