@@ -85,6 +85,8 @@ def parse(script: str, arguments: list[str], table: Table) -> tuple[argparse.Nam
         except subprocess.CalledProcessError:
             parser.error(f"git cannot compare with {options.changed}: name a commit or a branch after --changed")
         suites = [it for it in suites if table.is_touched(it, paths)]
+        if not suites:
+            parser.exit(0, f"Nothing is tested: no suite covers the {len(paths)} files changed since {options.changed}.\n")
     least = min((1 if it.seeds else it.minutes for it in suites), default=1)
     if options.minutes is not None and options.minutes < least:
         parser.error(f"no suite fits: give --minutes {least} or more")

@@ -66,7 +66,8 @@ class Job:
         else:
             result.failing_seeds = sorted({int(it) for it in re.findall(r"\d+", " ".join(SEEDS.findall(output)))})
             result.log = str(self._log)
-            print(f"!! {result.result.upper()}: {result.suite}")
+            with suppress(OSError):
+                print(f"!! {result.result.upper()}: {result.suite}")
         return result
 
     def _print_heading(self) -> None:
@@ -113,7 +114,11 @@ class Job:
         with self._log.open("ab") as log:
             log.write(output)
         if not self.suite.background:
-            sys.stdout.buffer.write(output)
+            try:
+                sys.stdout.buffer.write(output)
+            except OSError:
+                # The terminal is closed, or Ctrl-C has ended `tee`. The suite must still clean up.
+                self.interrupt()
 
     def _signal(self, number: int) -> bool:
         with suppress(ProcessLookupError):

@@ -98,6 +98,7 @@ class Scripts(unittest.TestCase):
 
     def test_a_change_selects_the_suites_that_cover_it(self) -> None:
         self.plant("run", a={"covers": "code"}, b={"covers": "sr"}, c={"covers": "", "commands": "src/x"})
+        self.assertIn("no suite covers", self.call(".ci/run --changed 2>&1"))
         self.assertEqual(self.call("mkdir src; touch src/x; .ci/run --changed --list | cut -c1"), "a\nc\n")
         self.assertEqual(self.call("touch lock; git add .; .ci/run --changed --list | cut -c1"), "a\nb\nc\n")
 
@@ -114,6 +115,13 @@ class Scripts(unittest.TestCase):
     def test_a_signal_ends_the_suites_and_the_run(self) -> None:
         self.plant("nightly", a={"commands": "mkfifo pipe; kill $PPID; read < pipe"}, b={})
         self.call(".ci/nightly", 1)
+        self.assertEqual(self.results("nightly"), {"a": "interrupted"})
+
+    def test_a_suite_cleans_up_after_the_reader_of_the_output_has_gone(self) -> None:
+        commands = "trap 'touch ~/cleaned' EXIT; while true; do echo working; done"
+        self.plant("nightly", a={"commands": commands}, b={})
+        self.call("set -o pipefail; .ci/nightly | grep --quiet working", 1)
+        self.assertTrue((self.top / "cleaned").exists())
         self.assertEqual(self.results("nightly"), {"a": "interrupted"})
 
     def test_a_suite_that_hangs_fails(self) -> None:

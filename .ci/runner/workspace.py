@@ -29,7 +29,9 @@ def changed_paths(base: str) -> list[str]:
 
 def enter_cached_copy(stack: ExitStack) -> None:
     """Stays in the checkout if the caller names a target directory, or another run uses the copy."""
-    if os.environ.get("CARGO_TARGET_DIR"):
+    if target := os.environ.get("CARGO_TARGET_DIR"):
+        # Tests look for the programs from their crates' directories.
+        os.environ["CARGO_TARGET_DIR"] = str(CHECKOUT / target)
         return
     os.environ["CARGO_TARGET_DIR"] = str(CHECKOUT / "target")
     if not (CHECKOUT / ".git").exists():
