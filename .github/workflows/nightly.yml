@@ -54,6 +54,13 @@ jobs:
           name: results
           path: /var/tmp/corelog-ci/results
           overwrite: true
+      - if: failure()
+        uses: actions/upload-artifact@v6
+        with:
+          name: fuzz-failures
+          path: /var/tmp/corelog-ci/fuzz/runs/*/*-*
+          if-no-files-found: ignore
+          overwrite: true
 
   # Every night, because an advisory can appear without any commit.
   advisories:

@@ -15,6 +15,7 @@ runs:
         rustup toolchain install
         echo "version=$(rustc --version | cut -d ' ' -f 2)" >> "$GITHUB_OUTPUT"
     # Cargo goes by modification times, so the copy of the sources is cached with the build.
+    # A key is saved only once, and each night adds to the cache, also without a new commit.
     - id: build
       uses: actions/cache/restore@v4
       with:
@@ -23,7 +24,8 @@ runs:
           /var/tmp/corelog-ci/source*
           /var/tmp/corelog-ci/target
           /var/tmp/corelog-ci/releases
-        key: ${{ github.job }}-${{ steps.rust.outputs.version }}-${{ hashFiles('Cargo.lock') }}-${{ github.sha }}
+          /var/tmp/corelog-ci/fuzz/runs/*/corpus
+        key: ${{ github.job }}-${{ steps.rust.outputs.version }}-${{ hashFiles('Cargo.lock') }}-${{ github.run_id }}
         restore-keys: ${{ github.job }}-${{ steps.rust.outputs.version }}-${{ hashFiles('Cargo.lock') }}-
     - shell: bash
       env:
@@ -42,4 +44,5 @@ runs:
           /var/tmp/corelog-ci/source*
           /var/tmp/corelog-ci/target
           /var/tmp/corelog-ci/releases
+          /var/tmp/corelog-ci/fuzz/runs/*/corpus
         key: ${{ steps.build.outputs.cache-primary-key }}
