@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 
 /// From the highest to the lowest, as the `lib.rs` of this crate and of `corelog-log-core` show them.
 /// Unlisted modules are the lowest.
-const LAYERS: [&str; 15] = [
+const LAYERS: [&str; 16] = [
+    "released",
     "parts",
     "inspect",
     "replica_quarantine",
