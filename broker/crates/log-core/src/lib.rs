@@ -34,6 +34,7 @@ pub mod resources;
 pub mod segments;
 pub mod transactions;
 pub mod truncation;
+mod with_released;
 
 pub use error::{AppendError, LogError, LogFailure, ReadError, RearrangeError, RecoveryError};
 pub use generation::Generation;

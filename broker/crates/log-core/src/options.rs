@@ -8,7 +8,7 @@ use corelog_log_scheduler::DiskScheduler;
 use corelog_protocol::Durability;
 
 use super::LogError;
-use super::released::with_released;
+use super::with_released::with_released;
 
 /// The smallest journal file: four groups, each with space for the largest append that does not
 /// bypass the journal.

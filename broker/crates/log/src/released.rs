@@ -61,7 +61,7 @@ impl ShardLog {
     }
 
     /// Creates the logs and directories of new partitions. A partition whose directory already
-    /// exists is omitted from the result; use [`ShardLog::open_partition`] for it.
+    /// exists, or was once repaired, is omitted from the result; use [`ShardLog::open_partition`] for it.
     pub fn create_partitions(&self, new: Vec<NewPartition>) -> LocalBoxFuture<'_, CreatedLogs> {
         let working = new.into_iter().map(|it| crate::NewPartition {
             id: it.id,

@@ -1,6 +1,6 @@
 //! The stats of a shard's logs.
 
-use crate::released::with_released;
+use crate::with_released::with_released;
 
 with_released! {
     /// Counters of one shard's logs, since startup.

@@ -153,6 +153,7 @@ shard_metrics! {
 
 shard_metrics! {
     /// The metrics that came after the release of [`ShardMetrics`], which can gain no field.
+    #[non_exhaustive]
     pub struct AddedMetrics {}
     counters {}
     gauges {}
