@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use corelog_log::inspect::{Checkpoint, base_offset_of};
+use corelog_log::inspect::{Checkpoint, SegmentManifest, base_offset_of};
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{LeaderEpoch, Offset};
 use corelog_runtime::sim::SimulatedDisk;
@@ -150,6 +150,9 @@ impl StoppedLog<'_> {
                 let bytes =
                     Checkpoint::accept_with_dropped_tombstones(&bytes, id, &place, dropped_end);
                 disk.put(&file, &bytes.unwrap()).unwrap();
+            } else if trace != Trace::Nothing || has_gap_between_segments {
+                disk.put(&file, &SegmentManifest::reset(&bytes, id).unwrap())
+                    .unwrap();
             }
         }
     }
