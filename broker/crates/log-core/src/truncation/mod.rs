@@ -181,6 +181,11 @@ impl PartitionLog {
             };
             self.compaction.set_first_dirty(base);
             let (storage, dir) = (&self.resources.storage, self.dir());
+            // The file would make the log look compacted, which excuses its gaps.
+            let file = dir.join(first_dirty::FILE_NAME);
+            if !self.may_be_compacted() && matches!(storage.exists(&file).await, Ok(false)) {
+                return Ok(());
+            }
             let written = match first_dirty::write(storage, dir, base, false).await {
                 Err(error) if error.kind() == io::ErrorKind::StorageFull => {
                     first_dirty::forget(storage, dir).await
