@@ -160,3 +160,20 @@ fn a_crash_at_any_step_of_an_insertion_loses_nothing() {
         }
     }
 }
+
+#[test]
+fn an_insertion_into_the_segment_of_the_log_start_leaves_the_log_uncompacted() {
+    let mut simulator = with_gaps(4, plain);
+    for start in 0..3 {
+        run(&mut simulator, &config(), async |replicas| {
+            let log = replicas.log(0);
+            assert!(!log.may_be_compacted());
+            log.advance_log_start(Offset::new(5)).await.unwrap();
+            if start == 1 {
+                replicas.insert(1, (5, 7)).await.unwrap();
+            }
+            replicas.rig.shard.close().await.unwrap();
+        });
+        simulator.kill();
+    }
+}
