@@ -5,7 +5,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_log_core::partition::WriteOutMode;
+use corelog_log_core::partition::{WriteOutMode, first_dirty};
 use corelog_protocol::record::{patch_base_offset, split_batches};
 use corelog_protocol::{Durability, Offset};
 use corelog_runtime::sim::{Fault, Operation};
@@ -566,6 +566,13 @@ fn a_truncation_below_the_log_start_is_rejected() {
     });
 }
 
+/// Leaves the checkpoint that the cleaner leaves.
+async fn mark_as_cleaned(log: &PartitionLog, until: Offset) {
+    let written = first_dirty::write(&log.resources.storage, log.dir(), until, false);
+    written.await.unwrap();
+    log.compaction.set_first_dirty(until);
+}
+
 /// The disk is too full to lower the cleaner's checkpoint, so the truncation removes it. If that
 /// removal were lost, the records appended next would count as compacted.
 #[test]
@@ -578,7 +585,7 @@ fn enospc_from_the_fsync_after_removing_the_cleaner_checkpoint_is_final() {
             let (rig, log) = rig(&disk).await;
             append(&log, 3).await;
             log.resources.checkpoints.force().await.unwrap();
-            log.compaction.set_first_dirty(Offset::new(2));
+            mark_as_cleaned(&log, Offset::new(2)).await;
             let mut write_failed = false;
             faults.set_fault_hook(move |operation, path| {
                 let is_write = path.ends_with("cleaner-offset-checkpoint.tmp");
@@ -610,7 +617,7 @@ fn a_failed_fsync_before_a_truncation_is_final_and_a_full_disk_is_not() {
             let (rig, log) = rig(&disk).await;
             append(&log, 3).await;
             log.resources.checkpoints.force().await.unwrap();
-            log.compaction.set_first_dirty(Offset::new(2));
+            mark_as_cleaned(&log, Offset::new(2)).await;
             let mut seen = 0;
             faults.set_fault_hook(move |operation, path| {
                 let is_hit = operation == failing && path.starts_with("data/topic-0");
