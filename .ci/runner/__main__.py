@@ -25,6 +25,8 @@ def main(script: str, arguments: list[str]) -> int:
     options, suites = parse(script, arguments, table)
     if options.minutes:
         suites.sort(key=lambda it: record.last_run(it.name))
+    if options.list or options.status:
+        signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     if options.list:
         for it in suites:
             print(f"{it.name:24} {it.about}" + (f" ({it.minutes} min)" if it.minutes else ""))
