@@ -17,11 +17,13 @@ pub const LOST_OFFSETS: &str = "lost-offsets";
 pub struct Completeness {
     /// The offsets that a repair gave up, here or on the leader that this log was copied from.
     pub lost: RefCell<OffsetRanges>,
+    /// The offsets in which a gap may be a loss, until the other replicas have been compared.
+    pub suspect_gaps: RefCell<OffsetRanges>,
     /// Reads fail at these offsets rather than skip them, because another replica may have them.
     pub withheld: RefCell<OffsetRanges>,
     /// A log start offset that may be the result of a loss. It means nothing once the start moves on.
     pub suspect_start: Cell<Option<Offset>>,
-    /// The replicas that may have the lost offsets, and do not know that they are needed.
+    /// The replicas that may have the lost or suspect offsets, and do not know that they are needed.
     pub unaware_replicas: RefCell<Vec<BrokerId>>,
     /// The leader of this epoch lacks offsets that this log has.
     pub needed_in: Cell<Option<LeaderEpoch>>,
@@ -34,10 +36,16 @@ pub struct Completeness {
 }
 
 impl Completeness {
-    /// Whether a replica that holds `offsets` would delete lost ones if it discarded its log.
+    /// Whether a replica that holds `offsets` would delete wanted ones if it discarded its log.
     pub fn may_lose_copy(&self, replica: BrokerId, offsets: Range<Offset>) -> bool {
-        self.unaware_replicas.borrow().contains(&replica)
-            && self.lost.borrow().first_within(offsets).is_some()
+        self.unaware_replicas.borrow().contains(&replica) && self.first_wanted(offsets).is_some()
+    }
+
+    /// The first of `offsets` that is lost or suspect.
+    fn first_wanted(&self, offsets: Range<Offset>) -> Option<Offset> {
+        let sets = [&self.lost, &self.suspect_gaps].into_iter();
+        let firsts = sets.filter_map(|it| it.borrow().first_within(offsets.clone()));
+        firsts.map(|it| it.start).min()
     }
 }
 
@@ -84,15 +92,15 @@ impl PartitionLog {
         }
     }
 
-    /// Where an upload of `from..until` must end. All replicas delete what is uploaded, so lost
-    /// offsets wait for an absent one, unless the disk needs the room.
+    /// Where an upload of `from..until` must end. All replicas delete what is uploaded, so lost and
+    /// suspect offsets wait for an absent one, unless the disk needs the room.
     pub(crate) fn end_of_upload(&self, from: Offset, until: Offset) -> Offset {
-        let lost = self.completeness.lost.borrow().first_within(from..until);
+        let wanted = self.completeness.first_wanted(from..until);
         let may_wait = || {
             !self.completeness.unaware_replicas.borrow().is_empty()
                 && !self.resources.disk_space.is_scarce()
         };
-        lost.filter(|_| may_wait()).map_or(until, |it| it.start)
+        wanted.filter(|_| may_wait()).unwrap_or(until)
     }
 
     /// What followers get in place of the log start offset `start`. A suspect one must not delete

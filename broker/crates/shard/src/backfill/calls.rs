@@ -2,6 +2,7 @@
 //!
 //! The callee only acts on gaps that it finds in its own log, so a late call does no harm.
 
+use std::cell::RefCell;
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -19,10 +20,23 @@ use crate::state::ShardState;
 pub(crate) struct CompareOffsets {
     pub(super) partition: TopicPartition,
     pub(super) lost: Vec<Range<Offset>>,
+    /// Unlike `lost`, these say nothing about the callee's own gaps.
+    pub(super) suspect_gaps: Vec<Range<Offset>>,
     pub(super) suspect_start: Option<Offset>,
     /// The epoch in which the caller leads, if it does.
     pub(super) leader_epoch: Option<LeaderEpoch>,
     pub(super) phase: Phase,
+}
+
+impl CompareOffsets {
+    /// The offsets of which the callee may have the last copy.
+    pub(super) fn wanted(&self) -> OffsetRanges {
+        let mut wanted = OffsetRanges::default();
+        for ranges in [&self.lost, &self.suspect_gaps] {
+            wanted.extend(ranges.iter().take(MAX_RANGES).cloned());
+        }
+        wanted
+    }
 }
 
 impl Call for CompareOffsets {
@@ -53,9 +67,9 @@ pub(crate) struct ReplicaState {
 
 impl ShardState {
     pub(crate) async fn compare_offsets(&self, call: CompareOffsets) -> ReplicaState {
-        let id = call.partition;
+        let (id, mut needed) = (call.partition, call.wanted());
         if call.leader_epoch.is_some() {
-            self.keep_corrupt_copy_if_needed(id, &call.lost).await;
+            self.keep_corrupt_copy_if_needed(id, &needed).await;
         }
         let open = self.replicas.get_open(id);
         let Some((partition, log)) = open.zip(self.storage.log().open_log(id)) else {
@@ -65,10 +79,8 @@ impl ShardState {
                 ..ReplicaState::default()
             };
         };
-        let mut needed = OffsetRanges::default();
         for offsets in call.lost.into_iter().take(MAX_RANGES) {
-            self.mark_copied_gap(&log, offsets.clone()).await;
-            needed.insert(offsets);
+            self.mark_copied_gap(&log, offsets).await;
         }
         let mut accounts_for_start = None;
         if let Some(start) = call.suspect_start.filter(|it| *it > log.log_start_offset()) {
@@ -77,7 +89,7 @@ impl ShardState {
             accounts_for_start =
                 Some(accounts).filter(|_| !accounts || start <= log.log_end_offset());
         }
-        let lost = lost_offsets(&log);
+        let lost = first_ranges(&log.completeness.lost);
         if call.leader_epoch.is_some() {
             needed.clamp(log.log_start_offset()..log.log_end_offset());
             lost.iter().for_each(|it| needed.remove(it.clone()));
@@ -94,8 +106,7 @@ impl ShardState {
             phase: backfill
                 .as_ref()
                 .map_or(Phase::Settled, |it| it.phase.get()),
-            has_suspect_gaps: (backfill.as_ref())
-                .is_some_and(|it| !it.suspect_gaps.borrow().is_empty()),
+            has_suspect_gaps: !log.completeness.suspect_gaps.borrow().is_empty(),
             has_unknown_gaps,
             is_complete: !has_unknown_gaps && backfill.is_none_or(|it| it.wanted().is_empty()),
             lost,
@@ -131,9 +142,9 @@ impl ShardState {
         }
     }
 
-    async fn keep_corrupt_copy_if_needed(&self, id: TopicPartition, lost: &[Range<Offset>]) {
-        for offsets in lost.iter().take(MAX_RANGES) {
-            let read = self.read_damaged_replica(id, offsets.clone()).await;
+    async fn keep_corrupt_copy_if_needed(&self, id: TopicPartition, needed: &OffsetRanges) {
+        for offsets in needed.iter() {
+            let read = self.read_damaged_replica(id, offsets).await;
             if read.is_some_and(|it| !it.batches.is_empty()) {
                 self.backfills.needed_copies.borrow_mut().insert(id);
                 return;
@@ -149,13 +160,9 @@ fn has_unknown_gaps(log: &PartitionLog) -> bool {
         && log.state().gaps().end > log.log_start_offset()
 }
 
-pub(super) fn lost_offsets(log: &PartitionLog) -> Vec<Range<Offset>> {
-    log.completeness
-        .lost
-        .borrow()
-        .iter()
-        .take(MAX_RANGES)
-        .collect()
+/// As much of `offsets` as a message names.
+pub(super) fn first_ranges(offsets: &RefCell<OffsetRanges>) -> Vec<Range<Offset>> {
+    offsets.borrow().iter().take(MAX_RANGES).collect()
 }
 
 #[cfg(test)]
@@ -179,6 +186,7 @@ mod tests {
         assert_round_trip::<CompareOffsets>(&json!({
             "partition": {"topic_id": [1, 2], "partition": 3},
             "lost": lost, "suspect_start": 6, "leader_epoch": 7, "phase": "Asking",
+            "suspect_gaps": [{"start": 8, "end": 9}],
         }));
         for phase in ["Asking", "Waiting", "Settled"] {
             assert_round_trip::<ReplicaState>(&json!({

@@ -5,9 +5,9 @@ use std::ops::Range;
 use corelog_log::gaps::Insertion;
 use corelog_log::{OffsetRanges, RepairBatches, RepairError};
 use corelog_protocol::record::split_batches;
-use corelog_protocol::{Offset, RouteHint};
+use corelog_protocol::{LeaderEpoch, Offset, RouteHint};
 
-use super::calls::{CompareOffsets, ReplicaState, lost_offsets};
+use super::calls::{CompareOffsets, ReplicaState, first_ranges};
 use super::{Backfill, Phase, is_unmarked};
 use crate::state::ShardState;
 
@@ -39,15 +39,21 @@ impl Source {
 }
 
 impl Backfill {
+    pub(super) fn call(&self, leader_epoch: Option<LeaderEpoch>) -> CompareOffsets {
+        let completeness = &self.log.completeness;
+        CompareOffsets {
+            partition: self.log.id(),
+            lost: first_ranges(&completeness.lost),
+            suspect_gaps: first_ranges(&completeness.suspect_gaps),
+            suspect_start: completeness.suspect_start.get(),
+            leader_epoch,
+            phase: self.phase.get(),
+        }
+    }
+
     /// Returns `None` if the replica does not answer.
     pub(super) async fn ask(&self, shard: &ShardState, route: RouteHint) -> Option<Source> {
-        let call = CompareOffsets {
-            partition: self.log.id(),
-            lost: lost_offsets(&self.log),
-            suspect_start: self.log.completeness.suspect_start.get(),
-            leader_epoch: shard.replicas.led(self.log.id()).map(|(_, epoch)| epoch),
-            phase: self.phase.get(),
-        };
+        let call = self.call(shard.replicas.led(self.log.id()).map(|(_, epoch)| epoch));
         let response = shard.call(route, &call, shard.repair_call_timeout()).await;
         let is_old = response.as_ref().is_err_and(|it| it.is_unknown_call());
         let state = match response {

@@ -14,6 +14,8 @@ mod calls;
 mod decision;
 mod fetching;
 mod task;
+#[cfg(test)]
+mod tests;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,8 +47,7 @@ pub(super) struct Backfills {
 
 struct Backfill {
     log: Rc<PartitionLog>,
-    suspect_gaps: RefCell<OffsetRanges>,
-    /// `suspect_gaps` is the whole range that may have gaps, until the task has found them.
+    /// The suspect gaps are the whole range that may have gaps, until the task has found them.
     is_search_due: Cell<bool>,
     phase: Cell<Phase>,
     /// The replica does not follow, so it cannot join the ISR.
@@ -112,10 +113,8 @@ impl Backfills {
 
     /// Has gaps that the scrub found compared with the other replicas.
     pub(super) fn compare_gaps(&self, log: &Rc<PartitionLog>, gaps: Vec<Range<Offset>>) {
-        if !gaps.is_empty()
-            && let Some(backfill) = self.begin(log)
-        {
-            let mut suspect = backfill.suspect_gaps.borrow_mut();
+        if !gaps.is_empty() && self.begin(log).is_some() {
+            let mut suspect = log.completeness.suspect_gaps.borrow_mut();
             let room = MAX_RANGES.saturating_sub(suspect.iter().len());
             suspect.extend(gaps.into_iter().take(room));
         }
@@ -160,7 +159,6 @@ impl Backfills {
         }
         let backfill = Rc::new(Backfill {
             log: Rc::clone(log),
-            suspect_gaps: RefCell::default(),
             is_search_due: Cell::default(),
             phase: Cell::default(),
             is_paused: Cell::default(),
@@ -200,11 +198,12 @@ impl Backfill {
     fn wanted(&self) -> OffsetRanges {
         let (start, end) = (self.log.log_start_offset(), self.log.log_end_offset());
         let mut wanted = OffsetRanges::default();
-        for offsets in [&self.log.completeness.lost, &self.suspect_gaps] {
+        let completeness = &self.log.completeness;
+        for offsets in [&completeness.lost, &completeness.suspect_gaps] {
             offsets.borrow_mut().clamp(start..end);
             wanted.extend(offsets.borrow().iter());
         }
-        let suspect_start = &self.log.completeness.suspect_start;
+        let suspect_start = &completeness.suspect_start;
         suspect_start.update(|it| it.filter(|it| *it == start));
         wanted.extend(suspect_start.get().map(|start| Offset::ZERO..start));
         wanted
@@ -212,7 +211,8 @@ impl Backfill {
 
     fn suspect_all_gaps(&self) {
         let with_gaps = self.log.log_start_offset()..self.log.state().gaps().end;
-        self.suspect_gaps.borrow_mut().insert(with_gaps);
+        let completeness = &self.log.completeness;
+        completeness.suspect_gaps.borrow_mut().insert(with_gaps);
         self.is_search_due.set(true);
     }
 
@@ -222,7 +222,7 @@ impl Backfill {
         for set in [
             &completeness.lost,
             &completeness.withheld,
-            &self.suspect_gaps,
+            &completeness.suspect_gaps,
         ] {
             set.borrow_mut().remove(offsets.clone());
         }

@@ -54,11 +54,13 @@ pub(super) async fn run(shard: Rc<ShardState>, backfill: Rc<Backfill>) {
             backfill.narrow_suspect_gaps().await;
         }
         let before = task.circumstances();
+        // The last round tells the other replicas that their copies are no longer needed.
+        let is_last = backfill.wanted().is_empty();
         task.store().await;
         task.round().await;
         task.store().await;
         let max_backoff = match (backfill.phase.get(), backfill.is_paused.get()) {
-            (Phase::Settled, false) if backfill.wanted().is_empty() => break,
+            (Phase::Settled, false) if is_last && backfill.wanted().is_empty() => break,
             (Phase::Settled, false) if log.completeness.withheld.borrow().is_empty() => MAX_BACKOFF,
             _ => MAX_UNSETTLED_BACKOFF,
         };
@@ -79,11 +81,11 @@ impl Backfill {
     /// Replaces the range in which a log may have gaps by the gaps themselves.
     async fn narrow_suspect_gaps(&self) {
         let (log, mut from) = (&self.log, Offset::ZERO);
+        let suspect_gaps = &log.completeness.suspect_gaps;
         for segment in log.segments() {
             let offsets = from.max(log.log_start_offset())..segment.end_offset;
             from = segment.end_offset;
-            if self
-                .suspect_gaps
+            if suspect_gaps
                 .borrow()
                 .first_within(offsets.clone())
                 .is_none()
@@ -96,9 +98,9 @@ impl Backfill {
             let gaps = gaps::find(log, segment.base_offset, f64::INFINITY).await;
             // Otherwise all batches of the segment are compared.
             if let Ok(gaps) = gaps
-                && self.suspect_gaps.borrow().iter().len() + gaps.len() < MAX_RANGES
+                && suspect_gaps.borrow().iter().len() + gaps.len() < MAX_RANGES
             {
-                for set in [&self.suspect_gaps, &log.completeness.withheld] {
+                for set in [suspect_gaps, &log.completeness.withheld] {
                     set.borrow_mut().remove(offsets.clone());
                     set.borrow_mut().extend(gaps.iter().cloned());
                     set.borrow_mut().extend(markers.clone());
@@ -240,7 +242,7 @@ impl Task {
             backfill.log.completeness.suspect_start.take();
         }
         if are_all {
-            backfill.suspect_gaps.take();
+            backfill.log.completeness.suspect_gaps.take();
             let compacted = sources.iter().flat_map(|it| it.empty.iter());
             compacted.for_each(|it| backfill.record_complete(it));
         }
@@ -262,7 +264,7 @@ impl Task {
         if !log.may_be_compacted() && asked.iter().any(|it| it.state.is_compacted) {
             // This log is a copy of one that was compacted under an earlier `cleanup.policy`.
             log.completeness.was_compacted.set(true);
-            backfill.suspect_gaps.take();
+            log.completeness.suspect_gaps.take();
         }
         let mut sources = Vec::new();
         for mut source in asked {

@@ -1,6 +1,8 @@
 //! A log gets back the batches that a repair gave up. Replica 0 lacks its first and third segment,
 //! and batches within its second and its active one.
 
+use corelog_protocol::BrokerId;
+
 use super::*;
 use crate::gaps::{Insertion, find};
 use crate::inspect::SegmentManifest;
@@ -101,6 +103,20 @@ fn neither_a_read_nor_retention_passes_offsets_that_may_come_back() {
                 .await
                 .is_err()
         );
+    });
+}
+
+#[test]
+fn an_upload_waits_at_a_suspect_gap_for_an_absent_replica() {
+    run(&mut with_gaps(5, plain), &config(), async |replicas| {
+        let log = replicas.log(0);
+        let completeness = &log.completeness;
+        completeness.suspect_gaps.swap(&completeness.lost);
+        for (absent, waits) in [(vec![BrokerId::new(2)], true), (vec![], false)] {
+            completeness.unaware_replicas.replace(absent);
+            let read = log.read_for_upload(offsets((8, 16)), 1.0).await;
+            assert_eq!(read.is_err(), waits);
+        }
     });
 }
 

@@ -87,5 +87,11 @@ fn a_follower_keeps_its_log_until_it_knows_what_the_leader_has_lost() {
         assert!(!is_reset(FIRST, 5));
         assert!(is_reset(FIRST, 2));
         assert!(is_reset(SECOND, 5));
+
+        // A repair that left no list makes the same offsets only suspect.
+        log.completeness.suspect_gaps.swap(&log.completeness.lost);
+        assert!(!is_reset(FIRST, 5));
+        assert!(is_reset(FIRST, 2));
+        assert!(is_reset(SECOND, 5));
     });
 }

@@ -1,0 +1,44 @@
+//! What a log with a hole asks of the other replicas, and which answers end its comparison.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use corelog_log::LogConfig;
+use corelog_log::testing::rig::{EPOCH, batch, small_options, start, storage};
+use corelog_protocol::record::patch_base_offset;
+use corelog_runtime::Simulator;
+
+use super::*;
+
+const HOLE: Range<Offset> = Offset::new(2)..Offset::new(4);
+
+/// Runs `test` on a log that has the offsets below 6, except for [`HOLE`].
+fn with_hole(provenance: Provenance, test: impl AsyncFnOnce(&Backfills, &Rc<PartitionLog>)) {
+    let mut simulator = Simulator::new(1);
+    let disk = storage(&simulator);
+    simulator.run(async {
+        let rig = start(disk, small_options(), &[LogConfig::default()]).await;
+        let log = &rig.logs[&0];
+        for offset in [0, 1, 4, 5] {
+            let mut bytes = batch(&[vec![7; 10]], 1).to_vec();
+            patch_base_offset(&mut bytes, Offset::new(offset), EPOCH);
+            log.append_as_is(&bytes).await.unwrap();
+        }
+        log.completeness.provenance.set(provenance);
+        test(&Backfills::new(), log).await;
+    });
+}
+
+fn has_hole(offsets: &OffsetRanges) -> bool {
+    offsets.first_within(HOLE) == Some(HOLE)
+}
+
+#[test]
+fn a_call_asks_to_keep_suspect_offsets_without_calling_them_lost() {
+    with_hole(Provenance::RepairedWithoutMark, async |backfills, log| {
+        log.completeness.was_compacted.set(true);
+        backfills.opened(log, true);
+        let call = backfills.get(log.id()).unwrap().call(Some(EPOCH));
+        assert!(has_hole(&call.wanted()));
+        assert!(call.lost.is_empty());
+    });
+}
