@@ -101,7 +101,7 @@ mod tests {
                     ..ReplicaState::default()
                 },
                 is_old: false,
-                empty: OffsetRanges::default(),
+                exhausted: OffsetRanges::default(),
                 unfit: OffsetRanges::default(),
                 is_too_short: false,
                 error: None,

@@ -17,8 +17,9 @@ pub(super) struct Source {
     pub(super) state: ReplicaState,
     /// Its broker does not know the call, so `state` is a guess.
     pub(super) is_old: bool,
-    /// The offsets at which its compacted log has no batch. It may have copied that gap from here.
-    pub(super) empty: OffsetRanges,
+    /// The offsets at which its compacted log has nothing more. It may have copied a hole from here,
+    /// so they are complete only when all replicas have answered.
+    pub(super) exhausted: OffsetRanges,
     /// The offsets for which it has batches that could not be inserted.
     pub(super) unfit: OffsetRanges,
     /// Its log ends before this one begins, so it cannot follow this one and keep its records.
@@ -68,7 +69,7 @@ impl Backfill {
             route,
             state,
             is_old,
-            empty: OffsetRanges::default(),
+            exhausted: OffsetRanges::default(),
             unfit: OffsetRanges::default(),
             is_too_short: false,
             error: None,
@@ -149,14 +150,22 @@ impl Backfill {
             *source_end = read.end_offset;
             self.set_phase(Phase::Asking);
             insertion.add(log, &read).await?;
-            match read.batches.is_empty() {
-                true => source.empty.extend(held.iter()),
-                false => complete.extend(held.iter()),
+            match self.is_conclusive(&read.batches, read.from..from) {
+                true => complete.extend(held.iter()),
+                false => source.exhausted.extend(held.iter()),
             }
         }
         insertion.write(log).await?;
         complete.iter().for_each(|it| self.record_complete(it));
         Ok(from)
+    }
+
+    /// Whether one replica's `batches` for `offsets` make it needless to ask the others. Among the
+    /// suspect offsets of a compacted log, any gap between them may be the hole.
+    pub(super) fn is_conclusive(&self, batches: &[u8], offsets: Range<Offset>) -> bool {
+        let suspect = self.log.completeness.suspect_gaps.borrow();
+        let may_hide_hole = self.log.may_be_compacted() && suspect.first_within(offsets).is_some();
+        !batches.is_empty() && !may_hide_hole
     }
 
     /// The offsets below `end` of which the source has lost nothing.

@@ -243,7 +243,7 @@ impl Task {
         }
         if are_all {
             backfill.log.completeness.suspect_gaps.take();
-            let compacted = sources.iter().flat_map(|it| it.empty.iter());
+            let compacted = sources.iter().flat_map(|it| it.exhausted.iter());
             compacted.for_each(|it| backfill.record_complete(it));
         }
     }

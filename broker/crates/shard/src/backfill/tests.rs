@@ -42,3 +42,21 @@ fn a_call_asks_to_keep_suspect_offsets_without_calling_them_lost() {
         assert!(call.lost.is_empty());
     });
 }
+
+#[test]
+fn one_replica_does_not_end_the_comparison_of_a_compacted_log() {
+    for (provenance, is_compacted, expected) in [
+        (Provenance::RepairedWithoutMark, true, false),
+        (Provenance::RepairedWithoutMark, false, true),
+        (Provenance::Marked, true, true),
+    ] {
+        with_hole(provenance, async |backfills, log| {
+            log.completeness.was_compacted.set(is_compacted);
+            backfills.opened(log, true);
+            let (backfill, batches) = (backfills.begin(log).unwrap(), batch(&[vec![7]], 1));
+            let offsets = Offset::ZERO..log.log_end_offset();
+            assert_eq!(backfill.is_conclusive(&batches, offsets), expected);
+            assert!(!backfill.is_conclusive(&[], HOLE));
+        });
+    }
+}
