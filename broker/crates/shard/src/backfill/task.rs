@@ -78,6 +78,17 @@ pub(super) async fn run(shard: Rc<ShardState>, backfill: Rc<Backfill>) {
 }
 
 impl Backfill {
+    /// Takes this log for a copy of one that was compacted under an earlier `cleanup.policy`. A
+    /// repaired log is compared first: older versions made uncompacted logs look compacted too.
+    pub(super) fn note_compacted_replica(&self) {
+        let completeness = &self.log.completeness;
+        let is_repaired = completeness.provenance.get() == Provenance::RepairedWithoutMark;
+        if !self.log.may_be_compacted() && !is_repaired {
+            completeness.was_compacted.set(true);
+            completeness.suspect_gaps.take();
+        }
+    }
+
     /// Replaces the range in which a log may have gaps by the gaps themselves.
     async fn narrow_suspect_gaps(&self) {
         let (log, mut from) = (&self.log, Offset::ZERO);
@@ -261,10 +272,8 @@ impl Task {
         for route in self.live_replicas(partition) {
             asked.extend(backfill.ask(shard, route).await);
         }
-        if !log.may_be_compacted() && asked.iter().any(|it| it.state.is_compacted) {
-            // This log is a copy of one that was compacted under an earlier `cleanup.policy`.
-            log.completeness.was_compacted.set(true);
-            log.completeness.suspect_gaps.take();
+        if asked.iter().any(|it| it.state.is_compacted) {
+            backfill.note_compacted_replica();
         }
         let mut sources = Vec::new();
         for mut source in asked {

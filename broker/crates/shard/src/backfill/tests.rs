@@ -60,3 +60,19 @@ fn one_replica_does_not_end_the_comparison_of_a_compacted_log() {
         });
     }
 }
+
+#[test]
+fn a_replica_that_looks_compacted_explains_no_gap_of_a_repaired_log() {
+    for (provenance, is_explained) in [
+        (Provenance::RepairedWithoutMark, false),
+        (Provenance::Appended, true),
+    ] {
+        with_hole(provenance, async |backfills, log| {
+            backfills.compare_gaps(log, vec![HOLE]);
+            let backfill = backfills.get(log.id()).unwrap();
+            backfill.note_compacted_replica();
+            assert_eq!(has_hole(&backfill.wanted()), !is_explained);
+            assert_eq!(log.may_be_compacted(), is_explained);
+        });
+    }
+}
