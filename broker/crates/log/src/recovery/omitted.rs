@@ -43,6 +43,8 @@ use crate::{PartitionStart, RecoveryError};
 const LARGEST_TEXT: u64 = 1 << 20;
 /// Lines of `leader-epoch-checkpoint` before the first epoch: version and count.
 const LINES_BEFORE_EPOCHS: usize = 2;
+/// The `applied_sequence` of a state that `corelog log repair --accept` wrote.
+const ACCEPTED_SEQUENCE: u64 = u64::MAX;
 
 /// Whether a shard has shut down cleanly although a partition with a directory is in no shard's
 /// checkpoint. The journals must then be read, since only they may show that it was omitted.
@@ -214,8 +216,49 @@ async fn changed_since_checkpoint(
     };
     // A repair keeps the log start offset when the oldest segments are lost, and lists their offsets.
     let listed = read_text(storage, &dir.join(LOST_OFFSETS)).await?;
+    // After an earlier repair without a list it writes none, so that the whole log is searched.
+    if listed.is_empty() && start.applied_sequence == ACCEPTED_SEQUENCE {
+        return Ok(None);
+    }
     let lost = OffsetRanges::decode(listed.as_bytes()).unwrap_or_default();
     let is_gone = lost.first_within(log_start..first) != Some(log_start..first);
     let dir = dir.display();
     Ok(is_gone.then(|| format!("the segment of offset {log_start} was removed from {dir}")))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use corelog_log_core::segments::log_file_name;
+    use corelog_runtime::Simulator;
+
+    use super::*;
+
+    #[test]
+    fn only_a_repair_excuses_a_missing_first_segment() {
+        for (applied_sequence, list, is_suspect) in [
+            (0, None, true),
+            (0, Some("0\n1\n0 400\n"), false),
+            (ACCEPTED_SEQUENCE, None, false),
+            (ACCEPTED_SEQUENCE, Some("0\n1\n0 200\n"), true),
+        ] {
+            let mut simulator = Simulator::new(1);
+            let storage = Storage::simulated(simulator.disk());
+            simulator.run(async {
+                let (dir, first) = (Path::new("topic-0"), Offset::new(400));
+                storage.create_dir_all(dir).await.unwrap();
+                let segment = dir.join(log_file_name(first));
+                storage.replace_file(&segment, &[0; BLOCK]).await.unwrap();
+                if let Some(list) = list {
+                    let path = dir.join(LOST_OFFSETS);
+                    storage.replace_file(&path, list.as_bytes()).await.unwrap();
+                }
+                let mut start = PartitionStart::empty();
+                (start.applied_sequence, start.segment_base) = (applied_sequence, first);
+                let trace = changed_since_checkpoint(&storage, &start, &[], dir).await;
+                assert_eq!(trace.unwrap().is_some(), is_suspect, "{list:?}");
+            });
+        }
+    }
 }
