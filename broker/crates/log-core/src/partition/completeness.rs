@@ -19,6 +19,8 @@ pub struct Completeness {
     pub lost: RefCell<OffsetRanges>,
     /// The offsets in which a gap may be a loss, until the other replicas have been compared.
     pub suspect_gaps: RefCell<OffsetRanges>,
+    /// All gaps have been made suspect since the log was opened.
+    pub was_searched: Cell<bool>,
     /// Reads fail at these offsets rather than skip them, because another replica may have them.
     pub withheld: RefCell<OffsetRanges>,
     /// A log start offset that may be the result of a loss. It means nothing once the start moves on.

@@ -6,7 +6,7 @@ use std::cell::RefCell;
 use std::ops::Range;
 use std::rc::Rc;
 
-use corelog_log::{OffsetRanges, PartitionLog, Provenance};
+use corelog_log::{OffsetRanges, PartitionLog};
 use corelog_peer::Call;
 use corelog_protocol::record::BatchView;
 use corelog_protocol::{LeaderEpoch, Offset};
@@ -154,9 +154,10 @@ impl ShardState {
     }
 }
 
-fn has_unknown_gaps(log: &PartitionLog) -> bool {
+/// A list of lost offsets does not rule them out: it may name only a gap that another replica named.
+pub(super) fn has_unknown_gaps(log: &PartitionLog) -> bool {
     !log.may_be_compacted()
-        && log.completeness.provenance.get() == Provenance::Appended
+        && !log.completeness.was_searched.get()
         && log.state().gaps().end > log.log_start_offset()
 }
 

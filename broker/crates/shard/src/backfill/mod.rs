@@ -105,7 +105,10 @@ impl Backfills {
     /// Has all gaps of a log compared now, rather than when the scrub finds them.
     fn search(&self, log: &Rc<PartitionLog>) {
         if let Some(backfill) = self.begin(log) {
-            (log.completeness.provenance).set(Provenance::RepairedWithoutMark);
+            let provenance = &log.completeness.provenance;
+            if provenance.get() != Provenance::Marked {
+                provenance.set(Provenance::RepairedWithoutMark);
+            }
             backfill.suspect_all_gaps();
             backfill.set_phase(Phase::Asking);
         }
@@ -213,6 +216,7 @@ impl Backfill {
         let with_gaps = self.log.log_start_offset()..self.log.state().gaps().end;
         let completeness = &self.log.completeness;
         completeness.suspect_gaps.borrow_mut().insert(with_gaps);
+        completeness.was_searched.set(true);
         self.is_search_due.set(true);
     }
 

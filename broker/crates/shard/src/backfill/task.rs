@@ -111,8 +111,12 @@ impl Backfill {
             if let Ok(gaps) = gaps
                 && suspect_gaps.borrow().iter().len() + gaps.len() < MAX_RANGES
             {
+                // Lost offsets need not be gaps: a repair's markers stay withheld.
+                let mut cleared = OffsetRanges::default();
+                cleared.insert(offsets);
+                (log.completeness.lost.borrow().iter()).for_each(|it| cleared.remove(it));
                 for set in [suspect_gaps, &log.completeness.withheld] {
-                    set.borrow_mut().remove(offsets.clone());
+                    cleared.iter().for_each(|it| set.borrow_mut().remove(it));
                     set.borrow_mut().extend(gaps.iter().cloned());
                     set.borrow_mut().extend(markers.clone());
                 }
@@ -312,7 +316,8 @@ impl Task {
             .partition()
             .map(|it| (it.partition_epoch, self.live_replicas(&it)));
         let lost = self.backfill.log.completeness.lost.borrow().clone();
-        (replicas, lost, self.backfill.wanted())
+        let is_search_due = self.backfill.is_search_due.get();
+        (replicas, lost, self.backfill.wanted(), is_search_due)
     }
 
     /// Writes the lost offsets if they have changed. A log without a mark gets one, even an empty

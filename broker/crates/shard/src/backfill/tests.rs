@@ -7,6 +7,7 @@ use corelog_log::testing::rig::{EPOCH, batch, small_options, start, storage};
 use corelog_protocol::record::patch_base_offset;
 use corelog_runtime::Simulator;
 
+use super::calls::has_unknown_gaps;
 use super::*;
 
 const HOLE: Range<Offset> = Offset::new(2)..Offset::new(4);
@@ -75,4 +76,16 @@ fn a_replica_that_looks_compacted_explains_no_gap_of_a_repaired_log() {
             assert_eq!(log.may_be_compacted(), is_explained);
         });
     }
+}
+
+#[test]
+fn a_list_of_lost_offsets_does_not_replace_a_search() {
+    with_hole(Provenance::Marked, async |backfills, log| {
+        backfills.opened(log, true);
+        assert!(has_unknown_gaps(log));
+        backfills.search(log);
+        assert!(!has_unknown_gaps(log));
+        assert!(has_hole(&backfills.get(log.id()).unwrap().wanted()));
+        assert_eq!(log.completeness.provenance.get(), Provenance::Marked);
+    });
 }
