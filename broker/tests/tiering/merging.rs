@@ -1,12 +1,22 @@
 //! Small objects are merged, and readers notice nothing.
 
 use std::fs;
+use std::path::Path;
+use std::time::Duration;
 
+use corelog_protocol::{ErrorCode, Offset};
 use tempfile::TempDir;
 
 use super::deleting::alter;
 use super::fixture::*;
 use crate::harness::{BrokerProcess, Connect};
+
+/// Damages the first record, or mends it again.
+fn flip_a_bit(object: &Path) {
+    let mut bytes = fs::read(object).unwrap();
+    bytes[100] ^= 1;
+    fs::write(object, bytes).unwrap();
+}
 
 #[test]
 fn small_objects_are_merged_under_a_reader_and_leftover_sources_are_swept() {
@@ -58,9 +68,25 @@ fn small_objects_are_merged_under_a_reader_and_leftover_sources_are_swept() {
         .iter()
         .max_by_key(|it| offsets_of(it).count())
         .unwrap();
-    let mut bytes = fs::read(damaged).unwrap();
-    bytes[100] ^= 1;
-    fs::write(damaged, bytes).unwrap();
+    flip_a_bit(damaged);
+
+    // With the same record damaged in its source, a read must not alternate between the two.
+    let start_of_damage = offsets_of(damaged).start;
+    let mut paths = sources.iter().map(|(_, path)| path);
+    let source = paths.find(|it| offsets_of(it).start == start_of_damage);
+    let source = source.unwrap();
+    flip_a_bit(source);
+    let broker = BrokerProcess::start_with(dir.path(), 1, &idle);
+    let (mut connection, offset) = (broker.connect(), Offset::new(start_of_damage));
+    wait_until(|| {
+        let (response, _) = connection.fetch(topic, 0, offset, Duration::from_millis(20));
+        response.error == ErrorCode::KafkaStorageError
+    });
+    let way_past = format!("--to-offset {} ", offsets_of(source).end);
+    wait_until(|| broker.stderr_text().contains(&way_past));
+    broker.stop_cleanly();
+    flip_a_bit(source);
+
     let broker = start();
     wait_until(|| store.objects().len() <= merged.len() + offsets_of(damaged).count() / 19);
     assert_reads(&mut broker.connect(), topic, 0..761);

@@ -76,13 +76,16 @@ impl Leader {
         priority: Priority,
     ) -> Result<(ObjectKey, CachedPiece), Failure> {
         let (cache, mut object) = (&self.shard.cache, self.object_at(offset).await?);
+        let mut failed = Vec::new();
         loop {
             cache.mark_awaited(object, offset);
             match cache.lookup(object, offset) {
                 Lookup::Ready(piece) => return Ok((object, piece)),
                 Lookup::Downloading => cache.changed().await,
                 Lookup::Missing => match self.download_piece(object, offset, priority).await {
-                    Err(Failure::Replaced) => object = self.successor(object, offset).await?,
+                    Err(Failure::Replaced) => {
+                        object = self.successor(object, offset, &mut failed).await?;
+                    }
                     downloaded => downloaded?,
                 },
             }
@@ -101,16 +104,27 @@ impl Leader {
         Ok(piece)
     }
 
-    /// The object that holds `offset` instead of `replaced`.
+    /// The object that holds `offset` instead of `replaced`, which joins the objects that have
+    /// `failed` this read. A merged object and its source replace each other if both are damaged.
     pub(crate) async fn successor(
         &self,
         replaced: ObjectKey,
         offset: Offset,
+        failed: &mut Vec<ObjectKey>,
     ) -> Result<ObjectKey, Failure> {
         let object = self.object_at(offset).await?;
-        (object != replaced)
-            .then_some(object)
-            .ok_or(Failure::Replaced)
+        if object == replaced {
+            return Err(Failure::Replaced);
+        }
+        if failed.contains(&object) {
+            let [one, other] = [replaced, object].map(|it| self.key_of(&it.name));
+            return Err(Failure::Lost {
+                cause: format!("neither {one} nor {other} can be read"),
+                end: replaced.name.end_offset.min(object.name.end_offset),
+            });
+        }
+        failed.push(replaced);
+        Ok(object)
     }
 
     async fn download_piece(

@@ -293,6 +293,7 @@ impl Leader {
         timestamp: Timestamp,
         Range { mut start, end }: Range<Offset>,
     ) -> Result<Option<(Timestamp, Offset)>, Failure> {
+        let mut failed = Vec::new();
         while start < end {
             let first = |list: &ObjectList| {
                 let found = list.first_at_or_after(timestamp, start..end);
@@ -305,8 +306,8 @@ impl Leader {
             };
             let trailer = match self.trailer(object).await {
                 Err(Failure::Replaced) => {
-                    self.successor(object, start.max(object.name.base_offset))
-                        .await?;
+                    let offset = start.max(object.name.base_offset);
+                    self.successor(object, offset, &mut failed).await?;
                     continue;
                 }
                 trailer => trailer?,
