@@ -134,7 +134,8 @@ fn join(wanted: Option<&str>, probed: &[ProbedNode]) -> Option<BootstrapStep> {
     if let Some((second, other)) = members.clone().find(|(_, it)| it.id != cluster.id) {
         return Some(BootstrapStep::Wait(format!(
             "node {first} belongs to cluster `{}`, node {second} to cluster `{}`: two clusters cannot become \
-             one. Start one of them with an empty data directory, or name the one to join in `cluster.id`",
+             one. Name the one to join in `cluster.id`, or start one of them with an empty data directory, and \
+             keep the old directory, which has its records",
             cluster.id, other.id
         )));
     }

@@ -508,7 +508,8 @@ fn other_cluster(own: &str, probed: &[ProbedNode]) -> Option<(usize, String)> {
         .max_by_key(|(_, it)| it.members)?;
     let message = format!(
         "node {broker} belongs to cluster `{}`, and this data directory to cluster `{own}`: two clusters cannot \
-         become one. Start the node that is to join with an empty data directory",
+         become one. Start the node that is to join with an empty data directory, and keep the old \
+         directory, which has its records",
         other.id
     );
     Some((other.members, message))

@@ -77,7 +77,8 @@ impl Node {
         match (self.cluster_id.borrow().as_deref(), theirs) {
             (Some(ours), Some(theirs)) if ours != theirs => Err(format!(
                 "node {} belongs to cluster {ours}, and node {from} to cluster {}: correct \
-                 `cluster.nodes`, or start the one that is to change its cluster with an empty data directory. \
+                 `cluster.nodes`, or start the one that is to change its cluster with an empty data directory, \
+                 and keep the old directory, which has its records. \
                  If the controllers have lost their disks, empty nothing: see \"Lost controllers\" in \
                  broker/docs/faults.md",
                 self.id,
