@@ -190,7 +190,7 @@ impl Plan {
             )?;
             return writeln!(
                 out,
-                "Those of topics that the cluster does not know are lost."
+                "Those of topics that the cluster does not know go to quarantine."
             );
         };
         writeln!(

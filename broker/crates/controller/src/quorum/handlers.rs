@@ -36,7 +36,7 @@ const COUNT_MAX: u64 = u64::MAX / 2;
     "this node has committed metadata that the controller lacks: another voter's disk was rolled \
      back to an older state while this node was away. To give up those changes, stop this node, \
      run `corelog cluster recover --join` on its data directory, which keeps its partitions, and \
-     start it again"
+     start it again. The records of topics that only this node knew then go to quarantine"
 )]
 struct Diverged;
 
