@@ -118,11 +118,13 @@ impl LogRepair {
             } else {
                 self.log.mark_corruption_lasting();
                 let remedy = match error {
-                    RepairError::NoSpace(_) => "free some space",
-                    _ => {
-                        "start the other replicas' brokers, or stop this one and run \
-                          `corelog log repair`"
-                    }
+                    RepairError::NoSpace(_) => "free some space".to_owned(),
+                    _ => format!(
+                        "start the other replicas' brokers. Only if none has an intact copy, stop \
+                         this broker and give up the corrupt batches with `corelog log repair {} \
+                         --partition {partition} --accept --apply`",
+                        self.shard.storage.data_dir().display()
+                    ),
                 };
                 tracing::error!(%partition, "the corruption is not repaired: {error}; {remedy}");
             }
