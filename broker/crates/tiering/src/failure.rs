@@ -35,8 +35,9 @@ pub(crate) enum Failure {
          To take over, stop the other, save its later records with `corelog remote restore URL \
          --topic TOPIC --as TOPIC-later`, and run `corelog config set --cluster \
          remote.log.lease.takeover={code}` with the code that is shown here by then. To fork, \
-         copy the bucket, restart this cluster with the copy as `remote.log.storage.url`, and \
-         take over there"
+         copy the bucket (if the other runs, twice and without deleting, or merged objects may be \
+         missed), restart all nodes of this cluster with the copy as `remote.log.storage.url`, and \
+         only then set the code"
     )]
     LeaseLost { code: String },
     #[error(
