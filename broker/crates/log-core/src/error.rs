@@ -89,7 +89,7 @@ pub enum LogError {
     /// Never returned: an idle log takes nothing of `shard.memory.bytes`.
     #[error(
         "there is no memory for another partition with records beside the {open} that are open on \
-         this core: raise shard.memory.bytes, or delete topics, and restart the broker"
+         this core: raise shard.memory.bytes and restart the broker"
     )]
     TooManyLogs {
         /// Logs that are open.
