@@ -316,7 +316,8 @@ impl Repair<'_> {
                     Some(Abort),
                     "abort",
                     ", whose decision is not in this data folder (it is on another broker, or was compacted away): \
-                     if it was committed, its other partitions show it and this one does not",
+                     if it was committed, its other partitions show it and this one does not, unless \
+                     another replica still has its marker",
                 ),
             };
             let (id, first) = (open.producer_id, open.first_offset);
