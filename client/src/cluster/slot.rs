@@ -1,23 +1,15 @@
 //! A slot for one connection, which is opened and reopened on demand.
 
-use std::time::Duration;
-
 use corelog_protocol::BrokerId;
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tracing::debug;
 
 use crate::backoff::Backoff;
 use crate::config::{BackoffSettings, ConnectionSettings};
-use crate::connection::{Connection, Dial, dial};
+use crate::connection::{Connection, Dial, dial, first_success};
 use crate::error::ConnectionError;
 use crate::stalls::StallReporter;
-
-/// The delay before the next address is dialled in parallel. Bounds the time lost to an
-/// unresponsive broker.
-const CONNECT_STAGGER: Duration = Duration::from_millis(250);
 
 pub(super) struct ConnectionSlot {
     state: Mutex<State>,
@@ -102,40 +94,25 @@ impl ConnectionSlot {
     }
 }
 
-/// Connects to the first of `dials` that responds. The next attempt starts when one fails, or after
-/// `CONNECT_STAGGER`.
+/// Connects to the first of `dials` that responds.
 async fn dial_any(
     dials: &[Dial],
     settings: &ConnectionSettings,
 ) -> Result<Connection, ConnectionError> {
-    let mut waiting = dials.iter();
-    let mut under_way = FuturesUnordered::new();
-    let mut last: Option<ConnectionError> = None;
-    loop {
-        if let Some(next) = waiting.next() {
-            under_way.push(async move { (next, dial(next, settings).await) });
-        }
-        let ended = tokio::select! {
-            ended = under_way.next() => ended,
-            () = tokio::time::sleep(CONNECT_STAGGER), if waiting.len() > 0 => continue,
-        };
-        match ended {
-            Some((Dial { address, .. }, Ok((connection, hello)))) => {
-                debug!(address, broker = %hello.broker_id, shard = %hello.shard, "connected");
-                return Ok(connection);
-            }
-            Some((Dial { address, .. }, Err(error))) => {
-                debug!(address, %error, "not connected");
-                if last
-                    .as_ref()
-                    .is_none_or(|last| precedence(&error) >= precedence(last))
-                {
-                    last = Some(error);
-                }
-            }
-            None => return Err(last.expect("there is always somebody to dial")),
-        }
-    }
+    let attempts = dials.iter().map(|it| dial_one(it, settings)).collect();
+    first_success(attempts).await.map_err(|errors| {
+        let last = errors.into_iter().max_by_key(precedence);
+        last.expect("there is always somebody to dial")
+    })
+}
+
+async fn dial_one(to: &Dial, settings: &ConnectionSettings) -> Result<Connection, ConnectionError> {
+    let address = &to.address;
+    let dialled = dial(to, settings).await;
+    let (connection, hello) =
+        dialled.inspect_err(|error| debug!(address, %error, "not connected"))?;
+    debug!(address, broker = %hello.broker_id, shard = %hello.shard, "connected");
+    Ok(connection)
 }
 
 /// One wrong address must not prevent retrying the others. But all brokers know the same users, so

@@ -12,7 +12,7 @@ use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use super::login::{self, Login};
 #[cfg(feature = "tls")]
 use super::tls;
-use super::{Connection, kafka_port};
+use super::{Connection, first_success, kafka_port};
 use crate::config::ConnectionSettings;
 use crate::error::{ConnectionError, RequestError};
 
@@ -180,13 +180,11 @@ pub(super) async fn connect(
             address: address.to_owned(),
             source: Arc::new(error),
         })?;
-    let mut last = None;
-    for candidate in addresses {
-        match connect_one(candidate, settings).await {
-            Ok(stream) => return Ok(stream),
-            Err(error) => last = Some(error),
-        }
-    }
+    let attempts = addresses.map(|it| connect_one(it, settings)).collect();
+    let last = match first_success(attempts).await {
+        Ok(stream) => return Ok(stream),
+        Err(mut errors) => errors.pop(),
+    };
     Err(match last {
         Some(error) => ConnectionError::Socket {
             address: address.to_owned(),

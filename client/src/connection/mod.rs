@@ -14,6 +14,7 @@ mod kafka_port;
 mod login;
 mod outgoing;
 mod reply;
+mod staggered;
 mod subscription;
 #[cfg(test)]
 mod tests;
@@ -39,6 +40,7 @@ pub(crate) use dial::{Dial, dial};
 pub(crate) use driver::{Driver, Queued, TakenDriver};
 pub use kafka::{KafkaConnection, KafkaConnector, KafkaResponse};
 pub(crate) use reply::PendingReply;
+pub(crate) use staggered::first_success;
 
 use crate::error::{ConnectionError, RequestError};
 use driver::{DriverSlot, Socket};
