@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 /// Public interface: applications filter on this target.
-const TARGET: &str = "corelog_client::trouble";
+pub(crate) const TARGET: &str = "corelog_client::trouble";
 
 /// Shorter stalls are normal during a broker restart, and are not logged.
 const WARN_AFTER: Duration = Duration::from_secs(2);

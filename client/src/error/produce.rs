@@ -132,6 +132,12 @@ pub enum ProduceError {
         /// The error of the connection or the request.
         reason: String,
     },
+    /// The tokio runtime that ran the producer's tasks has ended. The record was not sent.
+    #[error(
+        "the tokio runtime that created the producer has ended: create the producer on a runtime \
+         that outlives it"
+    )]
+    RuntimeEnded,
 }
 
 impl ProduceError {
@@ -159,6 +165,7 @@ impl ProduceError {
             | Self::Transaction(_)
             | Self::AccessDenied { .. }
             | Self::Aborted
+            | Self::RuntimeEnded
             | Self::Closed => false,
         }
     }

@@ -176,7 +176,7 @@ impl From<ProduceError> for TransactionError {
     fn from(error: ProduceError) -> Self {
         match error {
             ProduceError::Transaction(error) => *error,
-            ProduceError::Closed => Self::Closed,
+            ProduceError::Closed | ProduceError::RuntimeEnded => Self::Closed,
             error => Self::NotWritten(Box::new(error)),
         }
     }

@@ -44,13 +44,15 @@ impl ProducerIdState {
 }
 
 impl Shared {
-    /// Obtains a producer id within `max.block.ms`, if the producer is idempotent.
-    pub(super) fn ensure_producer_id(&self) -> BoxFuture<'_, Result<(), ProduceError>> {
+    /// Obtains a producer id within `max.block.ms` of `start`, if the producer is idempotent.
+    pub(super) fn ensure_producer_id(
+        &self,
+        start: Instant,
+    ) -> BoxFuture<'_, Result<(), ProduceError>> {
         Box::pin(async move {
             if !self.settings.idempotent || self.identity.current().is_some() {
                 return Ok(());
             }
-            let start = Instant::now();
             let mut backoff = Backoff::new(self.settings.connection.retry_backoff);
             let mut reason = "no broker responded".to_owned();
             loop {

@@ -17,12 +17,14 @@ mod memory;
 mod node;
 mod partitioner;
 mod router;
+mod send_order;
 mod sender;
 mod sequences;
 mod settle;
 mod shared;
 mod transaction;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -42,7 +44,7 @@ use crate::error::{ConnectError, ProduceError};
 use crate::metadata::PartitionInfo;
 use crate::owning::RecordToSend;
 use crate::record::ProducerRecord;
-use crate::stalls::no_such_topic;
+use crate::stalls::{self, no_such_topic};
 use accumulator::AppendResult;
 use delivery::Settled;
 use memory::Reservation;
@@ -51,6 +53,10 @@ use shared::{Shared, TopicAccumulators};
 
 /// Sends records to topics. Clones share batches, connections and memory, so one producer per
 /// application is enough.
+///
+/// Call [`close`](Self::close) at the end. Dropping the last clone fails the records that are not
+/// acknowledged yet, and logs a warning. The producer's tasks run on the tokio runtime that created
+/// it. When that runtime ends, sending fails with [`ProduceError::RuntimeEnded`].
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -104,16 +110,47 @@ pub struct Producer {
     handle: Arc<Handle>,
 }
 
-/// Dropping the last clone stops the tasks, and fails unacknowledged records with `Closed`. Call
-/// [`Producer::close`] first.
+/// Stops the tasks when the last clone is dropped.
 struct Handle {
     shared: Arc<Shared>,
 }
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        self.shared.shut_down();
+        shut_down_unclosed(&self.shared, "was dropped");
     }
+}
+
+/// Belongs to one of the producer's tasks, which a runtime drops when it ends.
+struct RuntimeGuard(Arc<Shared>);
+
+impl Drop for RuntimeGuard {
+    fn drop(&mut self) {
+        if !self.0.closed.load(Ordering::Acquire) {
+            self.0.has_runtime_ended.store(true, Ordering::Release);
+            shut_down_unclosed(&self.0, "lost its tokio runtime");
+        }
+    }
+}
+
+fn shut_down_unclosed(shared: &Shared, event: &str) {
+    let mut outcomes = Vec::new();
+    if !shared.closed.swap(true, Ordering::AcqRel) {
+        for accumulator in shared.accumulators() {
+            accumulator.flush(&mut outcomes);
+        }
+    }
+    outcomes.retain(|it| !it.is_written());
+    if let Some(first) = outcomes.first() {
+        tracing::warn!(
+            target: stalls::TARGET,
+            "a producer {event} with {} unacknowledged batches, the first of them for {}: their \
+             records may be lost. Call `close` or `flush` first",
+            outcomes.len(),
+            first.partition
+        );
+    }
+    shared.shut_down();
 }
 
 /// Producer statistics since creation. The average batch size is `bytes / batches`.
@@ -207,7 +244,11 @@ impl Producer {
         Box::pin(async move {
             let cluster = Cluster::connect(settings.connection.clone(), settings.max_block).await?;
             let shared = Arc::new(Shared::new(settings, partitioner, cluster));
-            shared.keep_task(shared.spawn(clock::run(Arc::clone(&shared))));
+            let guard = RuntimeGuard(Arc::clone(&shared));
+            shared.keep_task(shared.spawn(async move {
+                let guard = guard;
+                clock::run(Arc::clone(&guard.0)).await;
+            }));
             shared.keep_task(shared.spawn(router::run(Arc::clone(&shared))));
             let producer = Self {
                 handle: Arc::new(Handle { shared }),
@@ -224,6 +265,10 @@ impl Producer {
     /// records are written once and in call order, across reconnects and broker restarts. A failed
     /// record does not reorder later ones. Without idempotence, a retry may write a duplicate or be
     /// overtaken by a later batch; `max.in.flight.requests.per.connection=1` prevents the latter.
+    ///
+    /// A task may pipeline its calls, as under `buffered` or `try_join_all`. Their order is that in
+    /// which it first polls them. A call that the task has stopped polling holds up no later one.
+    /// Calls of different tasks that overlap have no order.
     ///
     /// Cancel safe: a cancelled call has not appended the record.
     ///
@@ -265,6 +310,14 @@ impl Producer {
     #[inline]
     #[must_use]
     pub fn try_send(&self, record: &ProducerRecord<'_>) -> Option<Delivery> {
+        if self.handle.shared.send_order.has_earlier(record.topic) {
+            return None;
+        }
+        self.try_append(record)
+    }
+
+    #[inline]
+    fn try_append(&self, record: &ProducerRecord<'_>) -> Option<Delivery> {
         let shared = &self.handle.shared;
         if shared.yield_due.load(Ordering::Relaxed) || shared.closed.load(Ordering::Acquire) {
             return None;
@@ -330,7 +383,7 @@ impl Producer {
         let Some(first) = records.first() else {
             return 0;
         };
-        if shared.closed.load(Ordering::Acquire) {
+        if shared.closed.load(Ordering::Acquire) || shared.send_order.has_earlier(first.topic) {
             return 0;
         }
         let (now, mut taken) = (Timestamp::now(), 0);
@@ -376,53 +429,62 @@ impl Producer {
         taken
     }
 
-    /// The slow path: lets other tasks run if that is due, then waits for metadata and for memory.
+    /// The slow path: waits for the task's earlier calls, and then appends.
     fn send_when_possible<'a>(
         &'a self,
         record: ProducerRecord<'a>,
     ) -> BoxFuture<'a, Result<Delivery, ProduceError>> {
         Box::pin(async move {
-            let shared = &self.handle.shared;
-            // Yield before appending, for cancel safety.
-            if shared.yield_due.swap(false, Ordering::Relaxed) {
-                tokio::task::yield_now().await;
-                if let Some(delivery) = self.try_send(&record) {
+            let append = pin!(self.append_when_possible(record, Instant::now()));
+            let send_order = &self.handle.shared.send_order;
+            send_order.in_turn(record.topic, append).await
+        })
+    }
+
+    /// Lets other tasks run if that is due, then waits for metadata and for memory, until
+    /// `max.block.ms` after `start`.
+    async fn append_when_possible(
+        &self,
+        record: ProducerRecord<'_>,
+        start: Instant,
+    ) -> Result<Delivery, ProduceError> {
+        let shared = &self.handle.shared;
+        // Yield before appending, for cancel safety.
+        if shared.yield_due.swap(false, Ordering::Relaxed) {
+            tokio::task::yield_now().await;
+        }
+        if let Some(delivery) = self.try_append(&record) {
+            return Ok(delivery);
+        }
+        let timestamp = record.timestamp.unwrap_or_else(Timestamp::now);
+        shared.ensure_producer_id(start).await?;
+        let topic = self.topic(record.topic, record.partition, start).await?;
+        let mut granted: Option<Reservation> = None;
+        loop {
+            // The topic may have been recreated with a different partition count during the wait.
+            let topic = shared.topic(record.topic).unwrap_or(Arc::clone(&topic));
+            shared.check_open()?;
+            let choice = choose(shared, &topic, &record)?;
+            match append(shared, &topic, &record, timestamp, &mut granted, &choice)? {
+                Attempt::Batched(delivery) => {
+                    choice.was_taken(&topic);
                     return Ok(delivery);
                 }
-            }
-            let timestamp = record.timestamp.unwrap_or_else(Timestamp::now);
-            let start = Instant::now();
-            shared.ensure_producer_id().await?;
-            let topic = self.topic(record.topic, record.partition, start).await?;
-            let mut granted: Option<Reservation> = None;
-            loop {
-                // The topic may have been recreated with a different partition count during the wait.
-                let topic = shared.topic(record.topic).unwrap_or(Arc::clone(&topic));
-                if shared.closed.load(Ordering::Acquire) {
-                    return Err(ProduceError::Closed);
-                }
-                let choice = choose(shared, &topic, &record)?;
-                match append(shared, &topic, &record, timestamp, &mut granted, &choice)? {
-                    Attempt::Batched(delivery) => {
-                        choice.was_taken(&topic);
-                        return Ok(delivery);
-                    }
-                    Attempt::WantsMemory(bytes) => {
-                        // Do not hold memory while waiting for more: two waiters could deadlock.
-                        drop(granted.take());
-                        shared.lingering.end_all(shared);
-                        let left = shared.settings.max_block.saturating_sub(start.elapsed());
-                        granted = shared.memory.reserve(bytes, left).await;
-                        if granted.is_none() {
-                            return Err(ProduceError::BufferFull {
-                                limit: shared.memory.limit(),
-                                waited: start.elapsed(),
-                            });
-                        }
+                Attempt::WantsMemory(bytes) => {
+                    // Do not hold memory while waiting for more: two waiters could deadlock.
+                    drop(granted.take());
+                    shared.lingering.end_all(shared);
+                    let left = shared.settings.max_block.saturating_sub(start.elapsed());
+                    granted = shared.memory.reserve(bytes, left).await;
+                    if granted.is_none() {
+                        return Err(ProduceError::BufferFull {
+                            limit: shared.memory.limit(),
+                            waited: start.elapsed(),
+                        });
                     }
                 }
             }
-        })
+        }
     }
 
     /// Returns a topic's accumulators. Refreshes the metadata if the topic or `partition` is
@@ -446,9 +508,7 @@ impl Producer {
             let mut seen = shared.cluster.image().version;
             let mut reason = "no broker responded".to_owned();
             loop {
-                if shared.closed.load(Ordering::Acquire) {
-                    return Err(ProduceError::Closed);
-                }
+                shared.check_open()?;
                 let left = shared.settings.max_block.saturating_sub(start.elapsed());
                 let refreshed = tokio::time::timeout(left, shared.cluster.refresh(seen)).await;
                 reason = match refreshed {
@@ -504,7 +564,7 @@ impl Producer {
     /// [`ProduceError::NoMetadata`].
     pub async fn partitions_for(&self, topic: &str) -> Result<Vec<PartitionInfo>, ProduceError> {
         let start = Instant::now();
-        self.handle.shared.ensure_producer_id().await?;
+        self.handle.shared.ensure_producer_id(start).await?;
         self.topic(topic, None, start).await?;
         let image = self.handle.shared.cluster.image();
         Ok(image
@@ -520,10 +580,7 @@ impl Producer {
     /// # Errors
     /// [`ProduceError::Closed`].
     pub async fn flush(&self) -> Result<(), ProduceError> {
-        let shared = &self.handle.shared;
-        if shared.closed.load(Ordering::Acquire) {
-            return Err(ProduceError::Closed);
-        }
+        self.handle.shared.check_open()?;
         join_all(self.start_flush()).await;
         Ok(())
     }

@@ -17,10 +17,12 @@ use super::latency::Latencies;
 use super::memory::Memory;
 use super::node::{self, NodeQueue};
 use super::partitioner::CustomPartitioner;
+use super::send_order::SendOrder;
 use super::settle::{deny_queued, fail_batches};
 use super::transaction::Transactions;
 use crate::cluster::{Cluster, ClusterImage, Node, Topic};
 use crate::config::ProducerSettings;
+use crate::error::ProduceError;
 use crate::record::TopicPartition;
 use crate::stalls::NO_LEADER;
 
@@ -46,7 +48,10 @@ pub(super) struct Shared {
     /// Present if the producer has a `transactional.id`.
     pub(super) transactions: Option<Transactions>,
     pub(super) lingering: LingerQueue,
+    pub(super) send_order: SendOrder,
     pub(super) closed: AtomicBool,
+    /// Set before `closed`, if that is the reason.
+    pub(super) has_runtime_ended: AtomicBool,
     /// Set when a batch fills. The next `send` yields, so that a sender task on the same thread can
     /// send it while the next batch fills.
     pub(super) yield_due: AtomicBool,
@@ -189,7 +194,9 @@ impl Shared {
             cluster,
             metrics: Counters::default(),
             identity: ProducerIdState::default(),
+            send_order: SendOrder::default(),
             closed: AtomicBool::new(false),
+            has_runtime_ended: AtomicBool::new(false),
             yield_due: AtomicBool::new(false),
             topics: RwLock::default(),
             nodes: Mutex::new(HashMap::new()),
@@ -197,6 +204,16 @@ impl Shared {
             metadata_wanted: Notify::new(),
             runtime: Handle::current(),
             tasks: Mutex::new(Vec::new()),
+        }
+    }
+
+    pub(super) fn check_open(&self) -> Result<(), ProduceError> {
+        match self.closed.load(Ordering::Acquire) {
+            false => Ok(()),
+            true if self.has_runtime_ended.load(Ordering::Acquire) => {
+                Err(ProduceError::RuntimeEnded)
+            }
+            true => Err(ProduceError::Closed),
         }
     }
 

@@ -4,6 +4,7 @@
 
 mod admin;
 mod allocations;
+mod async_producers;
 mod committed_reads;
 mod connecting;
 mod consuming;
