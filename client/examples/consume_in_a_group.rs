@@ -4,14 +4,13 @@
 //! cargo run -p corelog-client --example consume_in_a_group -- 127.0.0.1:9190 billing orders
 //! ```
 //!
-//! Offsets are auto-committed: records count as processed at the next `poll`. Ctrl-C leaves the
-//! group, so that the other members take over at once.
+//! A record is committed after its handler has succeeded. Ctrl-C waits for the running handlers,
+//! commits, and leaves the group, so that the other members take over at once.
 
-use std::future::Future;
-use std::time::Duration;
+use std::future::{Future, ready};
 
 use corelog_client::{
-    ClientConfig, ConsumerRecord, GroupConsumer, GroupError, Listening, Rebalance,
+    ClientConfig, Concurrency, ConsumerRecord, GroupConsumer, Listening, Rebalance,
     RebalanceListener, TopicPartition,
 };
 
@@ -86,24 +85,14 @@ pub(crate) async fn consume(
     let mut consumer = GroupConsumer::new(&config).await?;
     consumer.set_rebalance_listener(Announce);
     consumer.subscribe([topic])?;
-    tokio::select! {
-        ended = show_records(&mut consumer, &mut show) => ended?,
-        () = until => {}
-    }
-    consumer.close().await?;
-    Ok(())
-}
-
-/// Runs until a non-retriable error.
-async fn show_records(
-    consumer: &mut GroupConsumer,
-    show: &mut impl FnMut(&ConsumerRecord),
-) -> Result<(), GroupError> {
-    loop {
-        match consumer.poll(Duration::from_secs(1)).await {
-            Ok(records) => records.iter().for_each(&mut *show),
-            Err(error) if error.is_retriable() => eprintln!("{error}: trying on"),
-            Err(error) => return Err(error),
-        }
-    }
+    let handler = |record| {
+        show(&record);
+        ready(Ok(()))
+    };
+    let ran = consumer
+        .run_until(until, Concurrency::in_key_order(100), handler)
+        .await;
+    let closed = consumer.close().await;
+    ran?;
+    Ok(closed?)
 }

@@ -3,14 +3,19 @@
 //     cargo run -p corelog-client --example guide -- 127.0.0.1:9190
 
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::time::Duration;
 
-use corelog_client::{Admin, ClientConfig, GroupConsumer, NewTopic, Producer, ProducerRecord};
+use corelog_client::{
+    Admin, ClientConfig, Concurrency, ConsumerRecord, GroupConsumer, NewTopic, Producer,
+    ProducerRecord,
+};
+use tokio::sync::Semaphore;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-const ORDERS: u64 = 1_000;
-const CUSTOMERS: u64 = 10;
+const ORDERS: u32 = 1_000;
+const CUSTOMERS: u32 = 10;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Failure> {
@@ -67,28 +72,25 @@ async fn bill_orders(config: &ClientConfig) -> Result<BTreeMap<String, u64>, Fai
     let config = config
         .clone()
         .set("group.id", "billing")
-        .set("auto.offset.reset", "earliest")
-        .set("enable.auto.commit", false);
+        .set("auto.offset.reset", "earliest");
     let mut consumer = GroupConsumer::new(&config).await?;
     consumer.subscribe(["orders"])?;
-    let mut bill = BTreeMap::new();
-    let mut billed = 0;
-    while billed < ORDERS {
-        let records = match consumer.poll(Duration::from_secs(1)).await {
-            Ok(records) => records,
-            // A broker restart or a rebalance: poll again.
-            Err(error) if error.is_retriable() => continue,
-            Err(error) => return Err(error.into()),
-        };
-        for record in &records {
-            let customer = std::str::from_utf8(record.key.as_deref().unwrap_or_default())?;
-            let apples = std::str::from_utf8(record.value.as_deref().unwrap_or_default())?;
-            *bill.entry(customer.to_owned()).or_default() += apples.parse::<u64>()?;
-            billed += 1;
-        }
-        // At least once: after a crash these orders may be billed again, but none is skipped.
-        consumer.commit().await?;
-    }
+    let (bill, billed) = (Mutex::new(BTreeMap::new()), Semaphore::new(0));
+    // At least once: after a crash an order may be billed again, but none is skipped.
+    let handler = async |order: ConsumerRecord| {
+        let customer = String::from_utf8(order.key.unwrap_or_default().into())?;
+        let apples: u64 = str::from_utf8(&order.value.unwrap_or_default())?.parse()?;
+        let mut bill = bill.lock().map_err(|_| "a handler has panicked")?;
+        *bill.entry(customer).or_default() += apples;
+        billed.add_permits(1);
+        Ok(())
+    };
+    // A service would stop at a signal instead.
+    let stop = async { drop(billed.acquire_many(ORDERS).await) };
+    // Up to eight customers at a time, and each customer's orders one after the other.
+    consumer
+        .run_until(stop, Concurrency::in_key_order(8), handler)
+        .await?;
     consumer.close().await?;
-    Ok(bill)
+    Ok(bill.into_inner()?)
 }

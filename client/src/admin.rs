@@ -20,6 +20,7 @@ mod share_groups;
 mod transactions;
 
 use std::collections::HashMap;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -71,6 +72,14 @@ use calls::RetrySafety;
 pub struct Admin {
     cluster: Arc<Cluster>,
     settings: Arc<AdminSettings>,
+}
+
+impl fmt::Debug for Admin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Admin")
+            .field("cluster", &self.cluster)
+            .finish_non_exhaustive()
+    }
 }
 
 /// A summary of one topic.

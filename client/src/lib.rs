@@ -10,7 +10,8 @@
 #![doc = include_str!("../examples/guide.rs")]
 //! ```
 //!
-//! Everything runs on the caller's tokio runtime. Each client is built from a [`ClientConfig`] with
+//! Records are sent and fetched on the caller's tokio runtime. Only the heartbeats and commits of
+//! group members have a thread of their own. Each client is built from a [`ClientConfig`] with
 //! Kafka's key names. The constructor rejects unknown, out-of-range and conflicting settings by
 //! name.
 //!
@@ -37,8 +38,12 @@
 //!
 //! A [`GroupConsumer`] shares its topics' partitions with the other members of its `group.id`. The
 //! group coordinator assigns them (KIP-848), and members keep consuming their retained partitions
-//! during a rebalance. Offsets are committed automatically or manually, and a partition's next
-//! owner resumes from there. See [`GroupConsumer`] for at-least-once and exactly-once processing.
+//! during a rebalance. A partition's next owner resumes from the committed offset.
+//!
+//! [`GroupConsumer::run_until`] calls an async handler for many records at a time, in order for
+//! each key or partition, and commits only what has been handled. With workers of your own, mark
+//! records through a [`Progress`]. See [`GroupConsumer`] for plain polling and for exactly-once
+//! processing.
 //!
 //! A [`Consumer`] reads manually assigned partitions, without a group.
 //!
@@ -125,8 +130,9 @@
 //! # Security
 //!
 //! [`ClientConfig`] lists the settings of TLS and SASL; TLS needs the cargo feature `tls`.
-//! Connections re-authenticate before their session ends (KIP-368). A rejected certificate, a failed
-//! log-in or a missing ACL is not retried: the call, delivery or poll fails with the cause.
+//! Connections re-authenticate before their session ends (KIP-368). After a rejected certificate, a
+//! failed log-in or a missing ACL, the call, delivery or poll fails with the cause. A consumer that
+//! is polled on tries again after a backoff.
 //!
 //! # Where to look
 //!
@@ -151,6 +157,7 @@
 
 mod admin;
 pub mod assignors;
+mod background;
 mod backoff;
 mod cluster;
 mod config;
@@ -197,11 +204,11 @@ pub use connection::{KafkaConnection, KafkaConnector, KafkaResponse};
 pub use consumer::{Consumer, ConsumerBatch, ConsumerRecords, SeekTo};
 pub use error::{
     AdminError, ConfigError, ConnectError, ConnectionError, ConsumeError, GroupError, ProduceError,
-    Remedy, RequestError, TransactionError, TransformError,
+    Remedy, RequestError, RunError, TransactionError, TransformError,
 };
 pub use group::{
-    CommittedOffset, GroupConsumer, GroupOffsets, Listening, PendingCommit, Rebalance,
-    RebalanceListener,
+    CommittedOffset, Concurrency, GroupConsumer, GroupOffsets, Listening, PendingCommit, Progress,
+    Rebalance, RebalanceListener,
 };
 pub use metadata::PartitionInfo;
 pub use offsets::ListedOffset;

@@ -10,6 +10,8 @@ async fn static_member(broker: &TestBroker, group: &str) -> GroupConsumer {
     let config = ClientConfig::new()
         .set("bootstrap.servers", broker.native())
         .set("group.id", group)
+        // With it, a dropped member stays in its group, as after a crash.
+        .set("group.member.id", "one")
         .set("group.instance.id", "one");
     let mut member = GroupConsumer::new(&config).await.unwrap();
     member.subscribe(["shop-orders"]).unwrap();

@@ -63,6 +63,11 @@ pub(super) async fn run(run: Arc<Run>, group: Group, orders: Arc<MemberControl>)
     let config = run
         .config()
         .set("group.id", group.id())
+        // With it, a dropped member stays in its group, as after a crash.
+        .set(
+            "group.member.id",
+            format!("{:032x}", rand::random::<u128>()),
+        )
         .set("enable.auto.commit", false)
         .set("auto.offset.reset", "earliest")
         .set("max.poll.interval.ms", MAX_POLL_INTERVAL.as_millis());

@@ -120,6 +120,11 @@ async fn produce(config: ClientConfig) -> anyhow::Result<()> {
 
 impl Member {
     async fn start(config: ClientConfig) -> anyhow::Result<Self> {
+        // With an id of its own, a dropped member stays in its group, as after a crash.
+        let config = config.set(
+            "group.member.id",
+            format!("{:032x}", rand::random::<u128>()),
+        );
         let mut consumer = GroupConsumer::new(&config).await?;
         consumer.subscribe(["orders"])?;
         let (seen, leaving) = (

@@ -58,24 +58,6 @@ async fn commits_that_nobody_waits_for_come_in_their_order() {
     assert_eq!(committed(&reader, 0).await, Some(1));
 }
 
-#[tokio::test]
-async fn more_commits_than_can_wait_are_rejected() {
-    let fixture = Fixture::start();
-    let topic = fixture.create("orders", 1);
-    fixture.fill(topic, 0..1, 1);
-    let mut reader = fixture.member("billing", "orders").await;
-    reader.until(|it| !it.read.is_empty()).await;
-    // This task never yields, so the sender task cannot run on the single thread.
-    let rejected = (0..2_000).find_map(|_| reader.consumer.commit_async().err());
-    let rejected = rejected.expect("a bound");
-    assert!(
-        matches!(rejected, GroupError::TooManyCommits { waiting: 1_000, .. }),
-        "{rejected}"
-    );
-    assert!(rejected.is_retriable());
-    reader.consumer.close().await.unwrap_err();
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_another_members_cannot_be_committed() {
     let fixture = Fixture::start();

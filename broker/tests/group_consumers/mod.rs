@@ -1,7 +1,4 @@
 //! Group consumers against a real broker: assignment, commits and faults.
-//!
-//! The tests run on several threads, so that members send heartbeats while a test waits for the
-//! disk.
 
 mod commits;
 mod consumer_architecture;
@@ -9,3 +6,4 @@ mod faults;
 pub(crate) mod fixture;
 mod sharing;
 mod subscriptions;
+mod unkind_application;

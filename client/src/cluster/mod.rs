@@ -10,6 +10,7 @@ mod slot;
 
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashMap};
+use std::fmt;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -57,7 +58,7 @@ pub(crate) struct Cluster {
     /// With `prefer.bootstrap.address`, the broker that answered the bootstrap, and at which address.
     preferred_address: OnceLock<(BrokerId, String)>,
     nodes: Mutex<HashMap<Node, Arc<ConnectionSlot>>>,
-    stalls: StallReporter,
+    stalls: Arc<StallReporter>,
 }
 
 impl Cluster {
@@ -68,16 +69,7 @@ impl Cluster {
     ) -> BoxFuture<'static, Result<Arc<Self>, ConnectError>> {
         Box::pin(async move {
             let start = Instant::now();
-            let cluster = Arc::new(Self {
-                control: ConnectionSlot::new(settings.reconnect_backoff),
-                preferred_address: OnceLock::new(),
-                settings,
-                image: RwLock::new(Arc::new(ClusterImage::default())),
-                refreshing: tokio::sync::Mutex::new(0),
-                topics: Mutex::new(BTreeSet::new()),
-                nodes: Mutex::new(HashMap::new()),
-                stalls: StallReporter::default(),
-            });
+            let cluster = Arc::new(Self::new(settings, Arc::default(), Arc::default()));
             let mut backoff = Backoff::new(cluster.settings.retry_backoff);
             loop {
                 let last = match cluster.refresh(0).await {
@@ -101,6 +93,35 @@ impl Cluster {
                 cluster.preferred_address.get_or_init(reached);
             }
             Ok(cluster)
+        })
+    }
+
+    fn new(
+        settings: ConnectionSettings,
+        image: Arc<ClusterImage>,
+        stalls: Arc<StallReporter>,
+    ) -> Self {
+        Self {
+            control: ConnectionSlot::new(settings.reconnect_backoff),
+            preferred_address: OnceLock::new(),
+            settings,
+            image: RwLock::new(image),
+            refreshing: tokio::sync::Mutex::new(0),
+            topics: Mutex::new(BTreeSet::new()),
+            nodes: Mutex::new(HashMap::new()),
+            stalls,
+        }
+    }
+
+    /// The same cluster over other connections, whose requests never wait for those of `self`.
+    pub(crate) fn with_own_connections(&self) -> Arc<Self> {
+        Arc::new(Self {
+            preferred_address: self.preferred_address.clone(),
+            ..Self::new(
+                self.settings.clone(),
+                self.image(),
+                Arc::clone(&self.stalls),
+            )
         })
     }
 
@@ -293,6 +314,16 @@ impl Cluster {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .retain(|node, _| image.brokers.contains_key(&node.broker));
+    }
+}
+
+/// The other settings hold secrets.
+impl fmt::Debug for Cluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Cluster")
+            .field("bootstrap_servers", &self.settings.bootstrap_servers)
+            .field("client_id", &self.settings.client_id)
+            .finish_non_exhaustive()
     }
 }
 

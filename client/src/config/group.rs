@@ -17,8 +17,8 @@ pub(crate) struct GroupSettings {
     /// `group.remote.assignor`; `None` uses the group's assignor.
     pub(crate) assignor: Option<String>,
     pub(crate) rack: Option<String>,
-    /// The auto-commit interval, if enabled.
-    pub(crate) auto_commit: Option<Duration>,
+    pub(crate) auto_commit: bool,
+    pub(crate) auto_commit_interval: Duration,
     pub(crate) max_poll_interval: Duration,
 }
 
@@ -51,7 +51,8 @@ impl GroupSettings {
             member_id: name(keys, "group.member.id")?,
             assignor,
             rack,
-            auto_commit: automatic.then_some(interval),
+            auto_commit: automatic,
+            auto_commit_interval: interval,
             max_poll_interval: keys.millis("max.poll.interval.ms", 300_000, 1..=MAX_MS)?,
         })
     }

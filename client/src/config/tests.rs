@@ -146,12 +146,13 @@ fn a_group_consumer_has_a_group_and_kafkas_defaults() {
     let settings = GroupSettings::read(&config().set("group.id", "billing")).unwrap();
     assert_eq!(settings.group_id, "billing");
     assert_eq!(settings.instance_id, None);
-    assert_eq!(settings.auto_commit, Some(Duration::from_secs(5)));
+    assert!(settings.auto_commit);
+    assert_eq!(settings.auto_commit_interval, Duration::from_secs(5));
     assert_eq!(settings.max_poll_interval, Duration::from_secs(300));
     let manual = config()
         .set("group.id", "billing")
         .set("enable.auto.commit", false);
-    assert_eq!(GroupSettings::read(&manual).unwrap().auto_commit, None);
+    assert!(!GroupSettings::read(&manual).unwrap().auto_commit);
     let empty = GroupSettings::read(&config().set("group.id", " ")).unwrap_err();
     assert!(
         matches!(&empty, ConfigError::InvalidValue { name, .. } if *name == "group.id"),

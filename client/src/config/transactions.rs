@@ -88,7 +88,7 @@ impl TransformSettings {
             let expected = "read_committed: else records would be processed twice";
             return Err(invalid("isolation.level", "read_uncommitted", expected));
         }
-        if group.auto_commit.is_some() {
+        if group.auto_commit {
             let expected = "false: offsets are committed with the transactions";
             return Err(invalid("enable.auto.commit", "true", expected));
         }

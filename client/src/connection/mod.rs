@@ -41,6 +41,7 @@ pub(crate) use driver::{Driver, Queued, TakenDriver};
 pub use kafka::{KafkaConnection, KafkaConnector, KafkaResponse};
 pub(crate) use reply::PendingReply;
 pub(crate) use staggered::first_success;
+pub(crate) use subscription::Subscription;
 
 use crate::error::{ConnectionError, RequestError};
 use driver::{DriverSlot, Socket};

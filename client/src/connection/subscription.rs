@@ -10,7 +10,7 @@ use corelog_protocol::native::{
 use tokio::sync::mpsc;
 
 use super::{Connection, PendingReply, Shared};
-use crate::error::{ConnectionError, RequestError};
+use crate::error::ConnectionError;
 
 /// The driver's side of a subscription.
 pub(super) struct SubscriptionSender {
@@ -77,14 +77,16 @@ impl Subscription {
         self.connection.queue(&request, |_, _| ()).map(drop)
     }
 
-    /// Ends the subscription. Frames pushed meanwhile are dropped by the driver.
-    pub(crate) async fn end(self) -> Result<(), RequestError> {
-        let request = UnsubscribeRequest {
+    /// Asks the broker to end the subscription. Its last push comes before its response.
+    pub(crate) fn end(&self) -> Result<PendingReply, ConnectionError> {
+        self.connection.send(&UnsubscribeRequest {
             subscription: self.correlation_id,
-        };
-        let connection = self.connection.clone();
-        drop(self);
-        connection.call(&request).await.map(drop)
+        })
+    }
+
+    /// A frame that has been pushed already.
+    pub(crate) fn try_next(&mut self) -> Option<Frame> {
+        self.frames.try_recv().ok()
     }
 }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use corelog_protocol::OffsetQuery;
 use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
+use tokio::time::Instant;
 
 use crate::cluster::{ClusterImage, Node};
 use crate::record::TopicPartition;
@@ -46,6 +47,14 @@ pub(super) struct Assignment {
     stale_metadata_version: u64,
 }
 
+/// The pause after an error that is reported to the caller and then retried.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ErrorBackoff {
+    /// The error is in the buffer. It is the only one there for this partition.
+    Unreported,
+    Until(Instant),
+}
+
 struct State {
     generation: u64,
     target: FetchState,
@@ -69,6 +78,9 @@ struct State {
     withheld: bool,
     /// The end offset in the latest fetch response, while the route that it came by is valid.
     known_end: Option<Offset>,
+    /// The topic that the position belongs to, once a broker has confirmed the position.
+    position_topic_id: Option<TopicId>,
+    backoff: Option<ErrorBackoff>,
 }
 
 impl State {
@@ -86,6 +98,8 @@ impl State {
             topic_id: None,
             withheld: false,
             known_end: None,
+            position_topic_id: None,
+            backoff: None,
         }
     }
 }
@@ -261,6 +275,10 @@ impl Assignment {
         partitions
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.partitions.len()
+    }
+
     pub(super) fn contains(&self, partition: &TopicPartition) -> bool {
         self.partitions.contains_key(partition)
     }
@@ -276,6 +294,8 @@ impl Assignment {
         state.position_epoch = None;
         state.has_backlog = false;
         state.known_end = None;
+        state.position_topic_id = None;
+        state.backoff = None;
         if let SeekTo::Offset(offset) = to {
             state.returned_until = state.returned_until.min(Some(offset));
         }
@@ -308,6 +328,7 @@ impl Assignment {
                 .is_some_and(|it| it.is_same_replica(&target.route))
         {
             state.known_end = Some(end);
+            state.position_topic_id = Some(target.route.topic_id);
         }
     }
 
@@ -447,6 +468,64 @@ impl Assignment {
         }
     }
 
+    /// Stops fetching a partition until its error has been [`reported`](Self::reported). Returns
+    /// whether the caller must queue that error.
+    pub(super) fn back_off(&mut self, partition: &TopicPartition, generation: u64) -> bool {
+        let state = self.current(partition, generation);
+        let Some(state) = state.filter(|it| it.backoff.is_none()) else {
+            return false;
+        };
+        state.backoff = Some(ErrorBackoff::Unreported);
+        state.set_route(None);
+        true
+    }
+
+    /// Schedules the retry of a partition whose error `poll` returns.
+    pub(super) fn reported(&mut self, partition: &TopicPartition, retry_at: Instant) {
+        if let Some(state) = self.partitions.get_mut(partition)
+            && state.backoff == Some(ErrorBackoff::Unreported)
+        {
+            state.backoff = Some(ErrorBackoff::Until(retry_at));
+        }
+    }
+
+    /// Ends the backoffs that are over, and returns the end of the next one.
+    pub(super) fn end_backoffs(&mut self, now: Instant) -> Option<Instant> {
+        let ends = self.partitions.values_mut().filter_map(|state| {
+            let Some(ErrorBackoff::Until(end)) = state.backoff else {
+                return None;
+            };
+            state
+                .backoff
+                .take_if(|_| end <= now)
+                .is_none()
+                .then_some(end)
+        });
+        ends.min()
+    }
+
+    /// Stops the partitions whose position belongs to a deleted topic of the same name. Returns them
+    /// with their generations.
+    pub(super) fn stop_recreated(&mut self, image: &ClusterImage) -> Vec<(TopicPartition, u64)> {
+        let mut recreated = Vec::new();
+        for (partition, state) in &mut self.partitions {
+            // The group coordinator revokes the partitions of a deleted topic.
+            if let (None, FetchState::At { position, fetch }) = (state.topic_id, state.target)
+                && let Some(topic) = image.topics.get(&partition.topic)
+                && state
+                    .position_topic_id
+                    .take_if(|id| *id != topic.id)
+                    .is_some()
+                && fetch > Offset::ZERO
+            {
+                let position = Some(position);
+                state.target = FetchState::Stopped { position };
+                recreated.push((partition.clone(), state.generation));
+            }
+        }
+        recreated
+    }
+
     /// Stops a partition and invalidates its buffered data, which would otherwise skip the
     /// unreadable batch. Returns the new generation.
     pub(super) fn stop_at_position(&mut self, partition: &TopicPartition, generation: u64) -> u64 {
@@ -455,6 +534,7 @@ impl Assignment {
         let next = self.next_generation;
         if let Some(state) = self.current(partition, generation) {
             state.generation = next;
+            state.backoff = None;
             state.has_backlog = false;
         }
         next
@@ -464,6 +544,7 @@ impl Assignment {
     pub(super) fn seeking(&self) -> Vec<(TopicPartition, u64, OffsetQuery)> {
         self.partitions
             .iter()
+            .filter(|(_, state)| state.backoff.is_none())
             .filter_map(|(partition, state)| match state.target {
                 FetchState::Seeking(to) => Some((partition.clone(), state.generation, to.query()?)),
                 _ => None,
@@ -475,7 +556,7 @@ impl Assignment {
     pub(super) fn reading(&self) -> Vec<(TopicPartition, u64)> {
         self.partitions
             .iter()
-            .filter(|(_, state)| matches!(state.target, FetchState::At { .. }))
+            .filter(|(_, state)| state.is_read())
             .map(|(partition, state)| (partition.clone(), state.generation))
             .collect()
     }
@@ -494,9 +575,11 @@ impl Assignment {
         generation: u64,
         offset: Offset,
         epoch: LeaderEpoch,
+        topic_id: Option<TopicId>,
     ) {
         if let Some(state) = self.current(partition, generation) {
             state.last_fetched_epoch = Some(epoch);
+            state.position_topic_id = topic_id;
             state.target = FetchState::At {
                 position: offset,
                 fetch: offset,
@@ -520,10 +603,8 @@ impl Assignment {
                     is_hinted: false,
                 })
             });
-            state.set_route(route);
-            complete &= route.is_some()
-                || !matches!(state.target, FetchState::At { .. })
-                || image.is_leaderless(partition);
+            state.set_route(route.filter(|_| state.backoff.is_none()));
+            complete &= route.is_some() || !state.is_read() || image.is_leaderless(partition);
         }
         complete
     }
@@ -555,9 +636,7 @@ impl Assignment {
     /// True if a partition that is read has no route, and is not known to be without a leader.
     pub(super) fn lacks_routes(&self, image: &ClusterImage) -> bool {
         self.partitions.iter().any(|(partition, state)| {
-            state.route.is_none()
-                && matches!(state.target, FetchState::At { .. })
-                && !image.is_leaderless(partition)
+            state.route.is_none() && state.is_read() && !image.is_leaderless(partition)
         })
     }
 
@@ -567,12 +646,11 @@ impl Assignment {
         all.filter(|it| image.is_leaderless(it)).cloned().collect()
     }
 
-    /// Every node that leads a partition which can be fetched.
+    /// Every node that a partition is routed to.
     pub(super) fn nodes(&self) -> Vec<Node> {
         let mut nodes: Vec<Node> = self
             .partitions
             .values()
-            .filter(|state| state.is_fetchable())
             .filter_map(|state| state.route.map(|route| route.node))
             .collect();
         nodes.sort_unstable();
@@ -623,11 +701,12 @@ impl State {
         self.route = route;
     }
 
+    fn is_read(&self) -> bool {
+        self.backoff.is_none() && matches!(self.target, FetchState::At { .. })
+    }
+
     fn is_fetchable(&self) -> bool {
-        !self.paused
-            && !self.withheld
-            && !self.has_backlog
-            && matches!(self.target, FetchState::At { .. })
+        !self.paused && !self.withheld && !self.has_backlog && self.is_read()
     }
 }
 

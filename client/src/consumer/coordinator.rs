@@ -7,7 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_protocol::OffsetQuery;
+use corelog_protocol::{Offset, OffsetQuery};
+use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -25,18 +26,24 @@ use crate::stalls::NO_LEADER;
 /// Limits one round of ListOffsets, so that newer seeks are not starved.
 const LOOK_UP_ROUND: Duration = Duration::from_secs(1);
 
-/// Runs until the consumer is closed.
-pub(super) async fn run(shared: Arc<Shared>) {
+/// Starts the task on the current runtime. It runs until it is aborted.
+pub(super) fn spawn(shared: &Arc<Shared>) -> AbortHandle {
+    tokio::spawn(run(Arc::clone(shared))).abort_handle()
+}
+
+async fn run(shared: Arc<Shared>) {
     let settings = &shared.settings.connection;
     let mut backoff = Backoff::new(settings.retry_backoff);
     let started = Instant::now();
     let mut refreshed: Option<Instant> = None;
     loop {
+        let next_retry = shared.assignment().end_backoffs(Instant::now());
         let found = look_up_positions(&shared).await;
         // A leader that returned no offset may have been fenced.
         let is_old = !found || Instant::now() >= refreshed.unwrap_or(started) + max_age(&shared);
         let routed = find_leaders(&shared, is_old, &mut refreshed).await;
         let nodes = shared.assignment().nodes();
+        shared.divide_budget(nodes.len());
         shared.start_fetchers(&nodes, |node| {
             tokio::spawn(fetcher::run(node, Arc::clone(&shared))).abort_handle()
         });
@@ -45,7 +52,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             let stale = refreshed.unwrap_or(started) + max_age(&shared);
             tokio::select! {
                 () = shared.wake_coordinator.notified() => {}
-                () = tokio::time::sleep_until(stale) => {}
+                () = tokio::time::sleep_until(next_retry.map_or(stale, |it| it.min(stale))) => {}
             }
         } else {
             tokio::time::sleep(backoff.next_wait()).await;
@@ -77,12 +84,14 @@ async fn look_up_positions(shared: &Arc<Shared>) -> bool {
         .collect();
     let isolation = shared.settings.isolation;
     let mut found = positions_each(&shared.cluster, &queries, isolation, LOOK_UP_ROUND).await;
+    let image = shared.cluster.image();
     let mut complete = true;
     for (partition, generation, query) in seeking {
         match found.remove(&partition) {
             Some(Ok(Some((listed, epoch)))) => {
+                let topic_id = image.topics.get(&partition.topic).map(|it| it.id);
                 let mut assignment = shared.assignment();
-                assignment.found(&partition, generation, listed.offset, epoch);
+                assignment.found(&partition, generation, listed.offset, epoch, topic_id);
             }
             // No record is at or after the timestamp, so seek to the end.
             Some(Ok(None)) if query != OffsetQuery::Latest => {
@@ -95,7 +104,7 @@ async fn look_up_positions(shared: &Arc<Shared>) -> bool {
                 complete = false;
             }
             Some(Err(error)) if !error.is_retriable() => {
-                fail(shared, partition, generation, error);
+                report_and_retry(shared, partition, generation, error);
             }
             Some(Ok(None) | Err(_)) | None => complete = false,
         }
@@ -113,11 +122,8 @@ async fn find_leaders(shared: &Arc<Shared>, is_old: bool, refreshed: &mut Option
         if !shared.assignment().lacks_routes(&image) {
             return true;
         }
-        let routed = {
-            let mut assignment = shared.assignment();
-            assignment.trusts(image.version) && assignment.route(&image)
-        };
-        if routed {
+        let is_trusted = shared.assignment().trusts(image.version);
+        if is_trusted && route(shared, &image) {
             shared.changed();
             return true;
         }
@@ -129,7 +135,7 @@ async fn find_leaders(shared: &Arc<Shared>, is_old: bool, refreshed: &mut Option
     match shared.cluster.refresh(image.version).await {
         Ok(image) => {
             *refreshed = Some(Instant::now());
-            let routed = shared.assignment().route(&image);
+            let routed = route(shared, &image);
             report_missing(shared, &image);
             let leaderless = shared.assignment().leaderless(&image);
             for partition in leaderless {
@@ -146,7 +152,7 @@ async fn find_leaders(shared: &Arc<Shared>, is_old: bool, refreshed: &mut Option
             if error.is_access_denied() {
                 let reading = shared.assignment().reading();
                 for (partition, generation) in reading {
-                    fail(shared, partition, generation, error.clone().into());
+                    report_and_retry(shared, partition, generation, error.clone().into());
                 }
                 shared.changed();
             }
@@ -155,7 +161,21 @@ async fn find_leaders(shared: &Arc<Shared>, is_old: bool, refreshed: &mut Option
     }
 }
 
-/// Fails partitions that are forbidden or do not exist. The group coordinator revokes deleted
+/// Routes every partition to its leader. Nothing of a deleted topic is in its successor, so that
+/// is a truncation to offset 0.
+fn route(shared: &Shared, image: &ClusterImage) -> bool {
+    let mut assignment = shared.assignment();
+    for (partition, generation) in assignment.stop_recreated(image) {
+        shared.buffer.push(CompletedFetch {
+            partition,
+            generation,
+            content: Content::Truncated(Offset::ZERO),
+        });
+    }
+    assignment.route(image)
+}
+
+/// Reports partitions that are forbidden or do not exist. The group coordinator revokes deleted
 /// partitions that it has assigned.
 fn report_missing(shared: &Arc<Shared>, image: &ClusterImage) {
     let reading = shared.assignment().reading();
@@ -164,13 +184,31 @@ fn report_missing(shared: &Arc<Shared>, image: &ClusterImage) {
             Ok(()) => {}
             Err(ConsumeError::NoSuchPartition { .. })
                 if shared.assignment().is_group_assigned(&partition) => {}
-            Err(error) => fail(shared, partition, generation, error),
+            Err(error) => report_and_retry(shared, partition, generation, error),
         }
     }
 }
 
-/// Stops a partition and queues its error for `poll`.
-pub(super) fn fail(
+/// Queues a partition's error for `poll`. The partition is tried again `retry.backoff.max.ms` after
+/// `poll` has returned the error.
+pub(super) fn report_and_retry(
+    shared: &Shared,
+    partition: TopicPartition,
+    generation: u64,
+    error: ConsumeError,
+) {
+    let mut assignment = shared.assignment();
+    if assignment.back_off(&partition, generation) {
+        shared.buffer.push(CompletedFetch {
+            partition,
+            generation,
+            content: Content::Failed(error),
+        });
+    }
+}
+
+/// Queues an error that only the caller can resolve, and stops the partition until a seek.
+pub(super) fn report_and_stop(
     shared: &Shared,
     partition: TopicPartition,
     generation: u64,

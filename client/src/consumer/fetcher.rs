@@ -1,9 +1,11 @@
 //! Fetcher tasks, one per (broker, shard), which fill the buffer using Fetch or Subscribe.
 //!
-//! A fetcher takes its targets from the assignment, and restarts when they change. If it loses the
+//! A fetcher takes its targets from the assignment, and restarts when they change. It first
+//! receives what is on its way, so a pause makes the broker send nothing twice. If it loses the
 //! connection or a leader, it clears the routes so that the coordinator task looks them up again.
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -18,11 +20,11 @@ use tracing::debug;
 
 use super::assignment::FetchTarget;
 use super::buffer::{CompletedFetch, Content, FetchWindow};
-use super::coordinator::fail;
+use super::coordinator::{report_and_retry, report_and_stop};
 use super::shared::Shared;
 use crate::cluster::{LIVENESS_CHECK_INTERVAL, Node};
 use crate::config::FetchMode;
-use crate::connection::Connection;
+use crate::connection::{Connection, Subscription};
 use crate::error::{ConsumeError, RequestError, message_or_default};
 
 /// The maximum bytes buffered per node: enough to overlap fetching with polling, yet small enough
@@ -57,6 +59,8 @@ pub(super) async fn run(node: Node, shared: Arc<Shared>) {
             target_indexes: targets.iter().map(FetchTarget::id).zip(0..).collect(),
             targets,
             window: Arc::clone(&window),
+            window_bytes: window_bytes(&shared),
+            has_failed_target: false,
         };
         let version = shared.cluster.image().version;
         let connecting = async { Ok(shared.cluster.node(node).await?) };
@@ -71,7 +75,7 @@ pub(super) async fn run(node: Node, shared: Arc<Shared>) {
             debug!(%node, %error, "fetching stopped");
             if error.is_access_denied() {
                 for target in &work.targets {
-                    fail(
+                    report_and_retry(
                         &shared,
                         target.partition.clone(),
                         target.generation,
@@ -96,13 +100,16 @@ struct Fetcher<'a> {
     target_indexes: HashMap<(TopicId, PartitionIndex), usize>,
     targets: Vec<FetchTarget>,
     window: Arc<FetchWindow>,
+    window_bytes: u64,
+    /// The broker has answered a target with an error, which ends its part of a subscription.
+    has_failed_target: bool,
+}
+
+fn window_bytes(shared: &Shared) -> u64 {
+    WINDOW_BYTES.min(shared.share_bytes()).into()
 }
 
 impl Fetcher<'_> {
-    fn window_bytes(&self) -> u64 {
-        u64::from(WINDOW_BYTES.min(self.shared.settings.fetch_max_bytes))
-    }
-
     /// Fails once the broker is fenced, which happens long before the request times out.
     async fn while_live<T>(
         &self,
@@ -115,7 +122,9 @@ impl Fetcher<'_> {
     /// Whether the targets still match the assignment.
     fn is_wanted(&self) -> bool {
         let now = self.shared.assignment().targets(self.node);
-        now.len() == self.targets.len()
+        !self.has_failed_target
+            && self.window_bytes == window_bytes(self.shared)
+            && now.len() == self.targets.len()
             && now
                 .iter()
                 .zip(&self.targets)
@@ -128,6 +137,13 @@ impl Fetcher<'_> {
                 return;
             }
         }
+    }
+
+    /// Whether the broker is known to have records to send.
+    fn is_behind(&self) -> bool {
+        let assignment = self.shared.assignment();
+        let mut targets = self.targets.iter();
+        targets.any(|it| assignment.known_end(&it.partition) > Some(it.offset))
     }
 
     fn partitions(&self) -> Vec<FetchPartition> {
@@ -152,7 +168,7 @@ impl Fetcher<'_> {
     ) -> StopReason {
         let settings = &self.shared.settings;
         loop {
-            while self.window.held() >= self.window_bytes() {
+            while self.window.held() >= self.window_bytes {
                 tokio::select! {
                     () = self.window.changed() => {}
                     () = self.changed(changes) => return StopReason::Changed,
@@ -161,7 +177,8 @@ impl Fetcher<'_> {
             let request = FetchRequest {
                 max_wait_ms: u32::try_from(settings.fetch_max_wait.as_millis()).unwrap_or(u32::MAX),
                 min_bytes: settings.fetch_min_bytes,
-                max_bytes: settings.fetch_max_bytes,
+                max_bytes: (self.shared.share_bytes().max(settings.fetch_min_bytes))
+                    .min(settings.fetch_max_bytes),
                 isolation: settings.isolation,
                 partitions: self.partitions(),
             };
@@ -172,7 +189,7 @@ impl Fetcher<'_> {
             };
             let reply = tokio::select! {
                 reply = self.while_live(pending.wait()) => reply,
-                () = self.changed(changes) => return StopReason::Changed,
+                () = self.changed(changes), if !self.is_behind() => return StopReason::Changed,
             };
             let taken = match reply {
                 Ok(frame) => self.take(connection, ApiKey::Fetch, &frame),
@@ -195,7 +212,7 @@ impl Fetcher<'_> {
         changes: &mut watch::Receiver<u64>,
     ) -> StopReason {
         let settings = &self.shared.settings;
-        let window_bytes = as_signed(self.window_bytes());
+        let window_bytes = as_signed(self.window_bytes);
         let min_grant = (window_bytes / 4).max(1);
         let mut credit = loop {
             let capacity = window_bytes - as_signed(self.window.held());
@@ -246,7 +263,7 @@ impl Fetcher<'_> {
                     continue;
                 }
                 () = self.changed(changes) => {
-                    return match self.while_live(subscription.end()).await {
+                    return match self.unsubscribe(connection, subscription).await {
                         Ok(()) => StopReason::Changed,
                         Err(error) => StopReason::Failed(error),
                     };
@@ -269,6 +286,28 @@ impl Fetcher<'_> {
                 return StopReason::Failed(error);
             }
         }
+    }
+
+    /// Ends a subscription, and takes what the broker has pushed until then.
+    async fn unsubscribe(
+        &mut self,
+        connection: &Connection,
+        mut subscription: Subscription,
+    ) -> Result<(), RequestError> {
+        let cluster = &self.shared.cluster;
+        let response = subscription.end()?.wait();
+        let mut ended = pin!(cluster.while_live(self.node.broker, response));
+        loop {
+            let frame = tokio::select! {
+                frame = subscription.next() => frame?,
+                ended = &mut ended => break drop(ended?),
+            };
+            self.take(connection, ApiKey::Subscribe, &frame)?;
+        }
+        while let Some(frame) = subscription.try_next() {
+            self.take(connection, ApiKey::Subscribe, &frame)?;
+        }
+        Ok(())
     }
 
     /// Puts the batches of a reply or a push into the buffer.
@@ -308,6 +347,7 @@ impl Fetcher<'_> {
             }
         }
         if response.error != ErrorCode::None {
+            self.has_failed_target = true;
             handle_partition_error(shared, target, response);
             return;
         }
@@ -353,7 +393,7 @@ impl Fetcher<'_> {
                 offset: target.offset,
                 reason,
             };
-            fail(shared, target.partition.clone(), target.generation, error);
+            report_and_stop(shared, target.partition.clone(), target.generation, error);
             shared.changed();
         }
     }
@@ -412,7 +452,7 @@ pub(crate) fn check_batches(bytes: &Bytes, from: Offset, check_crcs: bool) -> Va
     checked
 }
 
-/// Clears the route on a retriable error. Passes other errors to `poll`.
+/// Clears the route on a retriable error. Other errors go to `poll` first.
 fn handle_partition_error(shared: &Shared, target: &FetchTarget, answer: &FetchPartitionResponse) {
     let code = answer.error;
     if code == ErrorCode::OffsetOutOfRange {
@@ -438,7 +478,7 @@ fn handle_partition_error(shared: &Shared, target: &FetchTarget, answer: &FetchP
             code,
             message: message_or_default(code, answer.error_message.as_ref()),
         };
-        fail(shared, target.partition.clone(), target.generation, error);
+        report_and_retry(shared, target.partition.clone(), target.generation, error);
         shared.changed();
     }
 }

@@ -11,9 +11,11 @@ mod buffer;
 mod coordinator;
 mod fetcher;
 mod poll;
+mod positions;
 mod shared;
 
 use std::collections::HashMap;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,11 +26,12 @@ use futures_util::stream::{self, Stream};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
+pub(crate) use assignment::Beginning;
 pub use assignment::SeekTo;
-pub(crate) use assignment::{Beginning, Progress};
 pub use batch::ConsumerBatch;
 pub(crate) use batch_filter::BatchFilter;
 pub(crate) use fetcher::check_batches;
+pub(crate) use positions::Positions;
 
 use crate::cluster::Cluster;
 use crate::config::{ClientConfig, ConsumerSettings};
@@ -68,7 +71,7 @@ use shared::Shared;
 /// | `auto.offset.reset` | `latest` | where to start if the position is missing or out of range: `earliest`, `latest`, `by_duration:PT1H`, or `none`, which makes `poll` fail |
 /// | `fetch.mode` | `subscribe` | `subscribe`: the broker pushes records as they are written; `fetch`: the consumer requests them |
 /// | `client.rack` | none | fetch from an in-sync replica with this `broker.rack` |
-/// | `fetch.max.bytes` | 52428800 | maximum bytes prefetched from one shard |
+/// | `fetch.max.bytes` | 52428800 | maximum bytes prefetched from all shards together; each shard may exceed its share by one batch |
 /// | `max.partition.fetch.bytes` | 1048576 | maximum bytes per partition in a response |
 /// | `fetch.min.bytes` | 1 | bytes that a fetch waits for |
 /// | `fetch.max.wait.ms` | 500 | maximum wait for `fetch.min.bytes` |
@@ -79,11 +82,20 @@ use shared::Shared;
 ///
 /// A transaction marker takes an offset but is never returned. The position advances past it,
 /// leaving a gap in the returned offsets.
+///
+/// A topic that is deleted and created again counts as truncated to offset 0. The consumer reads it
+/// from there or, with `auto.offset.reset=none`, fails with [`ConsumeError::LogTruncated`].
 pub struct Consumer {
     shared: Arc<Shared>,
     poller: Poller,
     coordinator: AbortHandle,
+    /// When a poll must let the runtime's other tasks run. `None` after a poll that was cancelled
+    /// while it did.
+    next_yield: Option<Instant>,
 }
+
+/// How long the polls of a backlog may keep a runtime's other tasks from running.
+pub(crate) const YIELD_INTERVAL: Duration = Duration::from_millis(10);
 
 /// What one `poll` returns, in order within each partition.
 pub type ConsumerRecords = Vec<ConsumerRecord>;
@@ -103,11 +115,12 @@ impl Consumer {
     /// A consumer without partitions.
     pub(crate) fn start(settings: ConsumerSettings, cluster: Arc<Cluster>) -> Self {
         let shared = Arc::new(Shared::new(settings, cluster));
-        let coordinator = tokio::spawn(coordinator::run(Arc::clone(&shared))).abort_handle();
+        let coordinator = coordinator::spawn(&shared);
         Self {
             shared,
             poller: Poller::default(),
             coordinator,
+            next_yield: None,
         }
     }
 
@@ -193,7 +206,7 @@ impl Consumer {
         partition: &TopicPartition,
         to: SeekTo,
     ) -> Result<(), ConsumeError> {
-        self.change(partition, |assignment| assignment.seek(partition, to))?;
+        self.positions().seek(partition, to)?;
         self.poller.note_seek(&self.shared);
         Ok(())
     }
@@ -208,7 +221,7 @@ impl Consumer {
         partition: &TopicPartition,
         to: &CommittedOffset,
     ) -> Result<(), ConsumeError> {
-        self.change(partition, |assignment| {
+        self.positions().change(partition, |assignment| {
             let is_assigned = assignment.seek(partition, SeekTo::Offset(to.offset));
             assignment.set_epoch(partition, to.leader_epoch);
             is_assigned
@@ -222,7 +235,7 @@ impl Consumer {
     /// # Errors
     /// [`ConsumeError::NotAssigned`].
     pub fn pause(&mut self, partition: &TopicPartition) -> Result<(), ConsumeError> {
-        self.change(partition, |assignment| {
+        self.positions().change(partition, |assignment| {
             assignment.set_paused(partition, true)
         })
     }
@@ -232,23 +245,13 @@ impl Consumer {
     /// # Errors
     /// [`ConsumeError::NotAssigned`].
     pub fn resume(&mut self, partition: &TopicPartition) -> Result<(), ConsumeError> {
-        self.change(partition, |assignment| {
+        self.positions().change(partition, |assignment| {
             assignment.set_paused(partition, false)
         })
     }
 
-    fn change(
-        &self,
-        partition: &TopicPartition,
-        change: impl FnOnce(&mut assignment::Assignment) -> bool,
-    ) -> Result<(), ConsumeError> {
-        if !change(&mut self.shared.assignment()) {
-            return Err(ConsumeError::NotAssigned {
-                partition: partition.clone(),
-            });
-        }
-        self.shared.changed();
-        Ok(())
+    pub(crate) fn positions(&self) -> Positions {
+        Positions(Arc::clone(&self.shared))
     }
 
     /// The offset of the next record that `poll` returns; `None` while it is being looked up.
@@ -256,22 +259,16 @@ impl Consumer {
     /// # Errors
     /// [`ConsumeError::NotAssigned`].
     pub fn position(&self, partition: &TopicPartition) -> Result<Option<Offset>, ConsumeError> {
-        let assignment = self.shared.assignment();
-        if assignment.contains(partition) {
-            Ok(assignment.position(partition))
-        } else {
-            Err(ConsumeError::NotAssigned {
-                partition: partition.clone(),
-            })
-        }
+        self.positions().position(partition)
     }
 
     /// Returns up to `max.poll.records` records as soon as any are available, or none after
     /// `timeout`.
     ///
     /// # Errors
-    /// A partition cannot be read. It stays stopped until a seek; the next call continues with the
-    /// other partitions.
+    /// A partition cannot be read; the next call continues with the other partitions. After a
+    /// corrupt batch or an invalid position, the partition stays stopped until a seek. After any
+    /// other error, such as a denial, it is tried again every `retry.backoff.max.ms`.
     pub async fn poll(&mut self, timeout: Duration) -> Result<ConsumerRecords, ConsumeError> {
         let limit = self.shared.settings.max_poll_records;
         self.poll_records(timeout, limit).await
@@ -283,10 +280,8 @@ impl Consumer {
         limit: usize,
     ) -> Result<ConsumerRecords, ConsumeError> {
         let mut records = Vec::new();
-        let shared = Arc::clone(&self.shared);
-        let poller = &mut self.poller;
-        wait_for(&shared, timeout, || {
-            poller.take_records(&shared, limit, &mut records)?;
+        self.wait_for(timeout, |consumer| {
+            consumer.take_records(limit, &mut records)?;
             Ok(!records.is_empty())
         })
         .await?;
@@ -305,10 +300,8 @@ impl Consumer {
         limit: usize,
     ) -> Result<Vec<ConsumerBatch>, ConsumeError> {
         let mut batches = Vec::new();
-        let shared = Arc::clone(&self.shared);
-        let poller = &mut self.poller;
-        wait_for(&shared, timeout, || {
-            poller.take_batches(&shared, limit, &mut batches)?;
+        self.wait_for(timeout, |consumer| {
+            consumer.take_batches(limit, &mut batches)?;
             Ok(!batches.is_empty())
         })
         .await?;
@@ -434,9 +427,8 @@ impl Consumer {
         self.shared.changed();
     }
 
-    /// Returns all known positions.
-    pub(crate) fn progress(&self) -> Vec<Progress> {
-        self.shared.assignment().progress()
+    pub(crate) fn partition_count(&self) -> usize {
+        self.shared.assignment().len()
     }
 
     /// The position before the first poll; `None` while it is being resolved.
@@ -472,8 +464,44 @@ impl Consumer {
         self.poller.take_batches(&self.shared, limit, batches)
     }
 
+    /// Calls `look` now and whenever data arrives, until it returns true or `timeout` expires.
+    async fn wait_for(
+        &mut self,
+        timeout: Duration,
+        mut look: impl FnMut(&mut Self) -> Result<bool, ConsumeError>,
+    ) -> Result<(), ConsumeError> {
+        let now = Instant::now();
+        let deadline = now + timeout.min(crate::TIMEOUT_MAX);
+        self.yield_when_due(now).await;
+        while !look(self)?
+            && tokio::time::timeout_at(deadline, self.arrived())
+                .await
+                .is_ok()
+        {}
+        Ok(())
+    }
+
+    /// A poll of buffered records needs no waiting, so a caller that only polls and computes would
+    /// starve the fetchers and all other tasks on its thread.
+    pub(crate) async fn yield_when_due(&mut self, now: Instant) {
+        if self.next_yield.is_some_and(|due| now < due) {
+            return;
+        }
+        // A caller that cancels every poll which is not ready must still get records.
+        if self.next_yield.take().is_some() {
+            tokio::task::yield_now().await;
+        }
+        self.next_yield = Some(now + YIELD_INTERVAL);
+    }
+
     /// Resolves once something may have arrived since the last time.
-    pub(crate) async fn arrived(&self) {
+    pub(crate) async fn arrived(&mut self) {
+        // The tasks have ended with their runtime, and go on in the caller's.
+        if self.coordinator.is_finished() {
+            self.coordinator = coordinator::spawn(&self.shared);
+        }
+        // Waiting yields too.
+        self.next_yield = None;
         self.shared.buffer.arrived().await;
     }
 
@@ -481,27 +509,18 @@ impl Consumer {
     pub fn close(self) {}
 }
 
+impl fmt::Debug for Consumer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Consumer")
+            .field("cluster", &self.shared.cluster)
+            .field("assignment", &self.assignment())
+            .finish_non_exhaustive()
+    }
+}
+
 impl Drop for Consumer {
     fn drop(&mut self) {
         self.coordinator.abort();
         self.shared.stop_fetchers();
-    }
-}
-
-/// Calls `look` now and whenever data arrives, until it returns true or `timeout` expires.
-async fn wait_for(
-    shared: &Shared,
-    timeout: Duration,
-    mut look: impl FnMut() -> Result<bool, ConsumeError>,
-) -> Result<(), ConsumeError> {
-    let deadline = Instant::now() + timeout.min(crate::TIMEOUT_MAX);
-    loop {
-        if look()? {
-            return Ok(());
-        }
-        let arrived = shared.buffer.arrived();
-        if tokio::time::timeout_at(deadline, arrived).await.is_err() {
-            return Ok(());
-        }
     }
 }

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes};
 use corelog_protocol::record::BatchView;
 use corelog_protocol::{LeaderEpoch, Offset, Timestamp};
+use tokio::time::Instant;
 
 use super::assignment::{Assignment, SeekTo};
 use super::batch::{BatchReader, ConsumerBatch};
 use super::batch_filter::BatchFilter;
 use super::buffer::{CompletedFetch, Content, WindowPermit};
-use super::coordinator::fail;
+use super::coordinator::report_and_stop;
 use super::shared::Shared;
 use crate::config::AutoOffsetReset;
 use crate::error::ConsumeError;
@@ -204,7 +205,12 @@ impl Poller {
                     };
                     reset(shared, &partition, Some(end_offset), error)
                 }
-                Content::Failed(error) => Err(error),
+                Content::Failed(error) => {
+                    let retry_at = Instant::now() + shared.settings.connection.retry_backoff.max;
+                    shared.assignment().reported(&partition, retry_at);
+                    shared.wake_coordinator.notify_one();
+                    Err(error)
+                }
             };
             result.map_err(|error| Failure {
                 partition,
@@ -471,5 +477,5 @@ pub(super) fn report_no_position(shared: &Shared, partition: TopicPartition, gen
     let error = ConsumeError::NoPosition {
         partition: partition.clone(),
     };
-    fail(shared, partition, generation, error);
+    report_and_stop(shared, partition, generation, error);
 }

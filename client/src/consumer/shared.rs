@@ -1,6 +1,7 @@
 //! State shared by a consumer and its background tasks.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{Notify, watch};
@@ -20,11 +21,14 @@ pub(super) struct Shared {
     changes: watch::Sender<u64>,
     pub(super) wake_coordinator: Notify,
     fetchers: Mutex<HashMap<Node, AbortHandle>>,
+    /// Each fetcher's share of `fetch.max.bytes`.
+    share_bytes: AtomicU32,
 }
 
 impl Shared {
     pub(super) fn new(settings: ConsumerSettings, cluster: Arc<Cluster>) -> Self {
         Self {
+            share_bytes: AtomicU32::new(settings.fetch_max_bytes),
             settings,
             cluster,
             buffer: FetchBuffer::default(),
@@ -49,6 +53,20 @@ impl Shared {
 
     pub(super) fn watch_changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
+    }
+
+    /// Divides `fetch.max.bytes` among the nodes. Fetchers restart when their share changes, so the
+    /// count is rounded up.
+    pub(super) fn divide_budget(&self, nodes: usize) {
+        let shares = u32::try_from(nodes.next_power_of_two()).unwrap_or(u32::MAX);
+        let share = (self.settings.fetch_max_bytes / shares).max(1);
+        if self.share_bytes.swap(share, Ordering::Relaxed) != share {
+            self.changed();
+        }
+    }
+
+    pub(super) fn share_bytes(&self) -> u32 {
+        self.share_bytes.load(Ordering::Relaxed)
     }
 
     /// Starts a fetcher for each of these nodes that has none.

@@ -1,6 +1,8 @@
 //! Errors from building a client.
 
+use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_protocol::nearest_name;
@@ -48,8 +50,60 @@ pub enum ConfigError {
     },
 }
 
-/// Returns a "did you mean" suffix, if a known key is similar.
+/// Everyday settings of Java's client and of librdkafka, and the settings that replace them.
+const REPLACED: &[(&str, &str)] = &[
+    ("batch.num.messages", "batch.size"),
+    ("compression.codec", "compression.type"),
+    ("fetch.message.max.bytes", "max.partition.fetch.bytes"),
+    ("fetch.wait.max.ms", "fetch.max.wait.ms"),
+    ("max.in.flight", "max.in.flight.requests.per.connection"),
+    ("message.max.bytes", "max.request.size"),
+    ("message.send.max.retries", "retries"),
+    ("message.timeout.ms", "delivery.timeout.ms"),
+    ("metadata.broker.list", "bootstrap.servers"),
+    ("partition.assignment.strategy", "group.remote.assignor"),
+    ("partitioner.class", "partitioner"),
+    ("queue.buffering.max.kbytes", "buffer.memory"),
+    ("queue.buffering.max.messages", "buffer.memory"),
+    ("queue.buffering.max.ms", "linger.ms"),
+    ("queued.max.messages.kbytes", "fetch.max.bytes"),
+    ("queued.min.messages", "fetch.max.bytes"),
+    ("request.required.acks", "acks"),
+    ("socket.timeout.ms", "request.timeout.ms"),
+    ("topic.metadata.refresh.interval.ms", "metadata.max.age.ms"),
+];
+
+/// What to do about such a setting if no other replaces it.
+fn remedy(name: &str) -> Option<&'static str> {
+    Some(match name {
+        "session.timeout.ms" => {
+            "remove it: the broker sets it, by `group.consumer.session.timeout.ms`"
+        }
+        "heartbeat.interval.ms" => {
+            "remove it: the broker sets it, by `group.consumer.heartbeat.interval.ms`"
+        }
+        "enable.auto.offset.store" => {
+            "remove it, and mark records through `GroupConsumer::progress`"
+        }
+        "enable.partition.eof" => "remove it, and compare the position with the end offset",
+        "allow.auto.create.topics" => "remove it: this client creates topics only through `Admin`",
+        "key.serializer" | "value.serializer" | "key.deserializer" | "value.deserializer" => {
+            "remove it: keys and values are bytes"
+        }
+        _ => return None,
+    })
+}
+
+/// Returns a suffix that names the replacement, or a known key that is similar.
 fn meant(name: &str, known: &str) -> String {
+    if let Some(remedy) = remedy(name) {
+        return format!("; {remedy}");
+    }
+    let replacement = REPLACED.iter().find(|it| it.0 == name).map(|it| it.1);
+    if let Some(replacement) = replacement.filter(|it| known.split(", ").any(|known| known == *it))
+    {
+        return format!("; use `{replacement}` instead");
+    }
     let nearest = nearest_name(name, known.split(", "));
     nearest.map_or_else(String::new, |nearest| {
         format!("; did you mean `{nearest}`?")
@@ -84,6 +138,11 @@ pub enum ConnectError {
     /// The producer could not initialize transactions for its `transactional.id`.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
+    /// The thread that sends the heartbeats of group members could not be started.
+    #[error(
+        "cannot start a thread for heartbeats: {0}; check the limits on threads and open files"
+    )]
+    NoThread(#[source] Arc<io::Error>),
 }
 
 fn outcome(last: &RequestError, waited: &Duration) -> String {
@@ -103,7 +162,7 @@ impl ConnectError {
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         match self {
-            Self::Config(_) => false,
+            Self::Config(_) | Self::NoThread(_) => false,
             Self::Unreachable { last, .. } => last.is_retriable(),
             Self::Transaction(error) => error.is_retriable(),
         }
@@ -115,6 +174,23 @@ mod tests {
     use corelog_protocol::ErrorCode;
 
     use super::*;
+
+    #[test]
+    fn a_setting_of_kafkas_clients_names_its_replacement() {
+        let config = crate::ClientConfig::new().set("bootstrap.servers", "a:9190");
+        let config = config.set("group.id", "g").set("transactional.id", "t");
+        let said = |name: &str| {
+            let settings = crate::config::TransformSettings::read(&config.clone().set(name, 1));
+            settings.expect_err(name).to_string()
+        };
+        for (name, replacement) in REPLACED {
+            assert!(
+                said(name).ends_with(&format!("use `{replacement}` instead")),
+                "{name}"
+            );
+        }
+        assert!(said("session.timeout.ms").ends_with("`group.consumer.session.timeout.ms`"));
+    }
 
     #[test]
     fn a_starting_broker_is_reported_with_what_it_waits_for() {

@@ -1,8 +1,9 @@
 //! Group consumer errors.
 
+use std::error::Error as StdError;
 use std::time::Duration;
 
-use corelog_protocol::ErrorCode;
+use corelog_protocol::{ErrorCode, Offset};
 use thiserror::Error;
 
 use super::{ConsumeError, RequestError};
@@ -79,7 +80,7 @@ pub enum GroupError {
         /// The last attempt's error.
         reason: String,
     },
-    /// The queue of pending commits is full.
+    /// Never returned: waiting commits are merged, so there is no limit on them.
     #[error(
         "group {group}: {waiting} commits are waiting already, so this one was not sent: wait for \
          them to complete"
@@ -127,4 +128,26 @@ impl GroupError {
             | Self::Closed => false,
         }
     }
+}
+
+/// Why [`GroupConsumer::run_until`](crate::GroupConsumer::run_until) ended early. The consumer can
+/// be run again.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum RunError {
+    /// A handler failed or took too long. Its record is not committed, so the next run reaches it
+    /// again.
+    #[error("{partition}: the record at offset {offset} was not processed: {source}")]
+    #[non_exhaustive]
+    Handler {
+        /// Where the record is.
+        partition: TopicPartition,
+        /// Its offset.
+        offset: Offset,
+        /// What the handler returned.
+        source: Box<dyn StdError + Send + Sync>,
+    },
+    /// The records cannot be read, or the last commit failed.
+    #[error(transparent)]
+    Group(#[from] GroupError),
 }

@@ -17,7 +17,7 @@ pub use admin::AdminError;
 pub use connect::{ConfigError, ConnectError};
 pub use connection::{ConnectionError, RequestError};
 pub use consume::ConsumeError;
-pub use group::GroupError;
+pub use group::{GroupError, RunError};
 pub use produce::ProduceError;
 pub use transaction::{Remedy, TransactionError, TransformError};
 

@@ -1,8 +1,7 @@
 //! The offset commit task. It sends one OffsetCommit at a time, so commits are never reordered.
 //! Commits queued meanwhile are merged into one request with the latest offset of each partition.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use corelog_protocol::ErrorCode;
@@ -15,101 +14,118 @@ use tracing::debug;
 
 use super::member_assignment::{OwnedPartition, TopicIdPartition};
 use super::offsets::CommittedOffset;
+use super::positions::Offsets;
 use super::shared::Shared;
 use crate::backoff::Backoff;
 use crate::error::{GroupError, message_or_default};
-
-/// Bounds the memory of queued asynchronous commits.
-const MAX_WAITING: usize = 1_000;
 
 const ACTION: &str = "committing offsets";
 
 #[derive(Default)]
 pub(super) struct CommitQueue {
-    waiting: Mutex<VecDeque<Commit>>,
-    /// The number of queued and in-flight commits.
-    open: AtomicUsize,
+    state: Mutex<State>,
     arrived: Notify,
 }
 
-struct Commit {
-    offsets: Vec<(OwnedPartition, CommittedOffset)>,
+#[derive(Default)]
+struct State {
+    next: Option<MergedCommit>,
+    is_sending: bool,
+    is_closed: bool,
+}
+
+/// Its size depends on the partitions, and on the commits whose results are still wanted.
+struct MergedCommit {
+    offsets: BTreeMap<TopicIdPartition, (OwnedPartition, CommittedOffset)>,
+    callers: Vec<Caller>,
     deadline: Instant,
+}
+
+struct Caller {
+    partitions: Vec<TopicIdPartition>,
     done: oneshot::Sender<Result<(), GroupError>>,
 }
 
 /// The result of a pending commit.
 pub(super) type Outcome = oneshot::Receiver<Result<(), GroupError>>;
 
+/// The commit task only drops the sender when the consumer is closed.
+pub(super) async fn wait_for(outcome: Outcome) -> Result<(), GroupError> {
+    outcome.await.unwrap_or(Err(GroupError::Closed))
+}
+
 impl CommitQueue {
     /// Queues a commit with a deadline of `default.api.timeout.ms`. An empty commit completes when
     /// all earlier ones have.
-    pub(super) fn push(
-        &self,
-        shared: &Shared,
-        offsets: Vec<(OwnedPartition, CommittedOffset)>,
-    ) -> Result<Outcome, GroupError> {
-        let mut queue = self.waiting();
-        if queue.len() >= MAX_WAITING {
-            return Err(GroupError::TooManyCommits {
-                group: shared.settings.group_id.clone(),
-                waiting: queue.len(),
-            });
-        }
+    pub(super) fn push(&self, shared: &Shared, offsets: Offsets) -> Outcome {
         let (done, outcome) = oneshot::channel();
-        self.open.fetch_add(1, Ordering::AcqRel);
-        queue.push_back(Commit {
-            offsets,
-            deadline: Instant::now() + shared.settings.consumer.api_timeout,
-            done,
+        let mut state = self.state();
+        if state.is_closed {
+            return outcome;
+        }
+        if offsets.is_empty() && state.next.is_none() && !state.is_sending {
+            drop(done.send(Ok(())));
+            return outcome;
+        }
+        let deadline = Instant::now() + shared.settings.consumer.api_timeout;
+        let next = state.next.get_or_insert_with(|| MergedCommit {
+            offsets: BTreeMap::new(),
+            callers: Vec::new(),
+            deadline,
         });
-        drop(queue);
+        next.deadline = deadline;
+        if next.callers.len() == next.callers.capacity() {
+            next.callers.retain(|it| !it.done.is_closed());
+            next.callers.reserve(next.callers.len());
+        }
+        let partitions = offsets.iter().map(|(owned, _)| owned.id).collect();
+        next.callers.push(Caller { partitions, done });
+        next.offsets
+            .extend(offsets.into_iter().map(|it| (it.0.id, it)));
+        drop(state);
         self.arrived.notify_one();
-        Ok(outcome)
+        outcome
     }
 
-    /// Whether no commit is queued or in flight.
-    pub(super) fn is_idle(&self) -> bool {
-        self.open.load(Ordering::Acquire) == 0
+    /// Fails the waiting commits and all later ones, which a worker may still make.
+    pub(super) fn close(&self) {
+        let mut state = self.state();
+        (state.is_closed, state.next) = (true, None);
     }
 
-    fn waiting(&self) -> MutexGuard<'_, VecDeque<Commit>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn take(&self) -> Option<MergedCommit> {
+        let mut state = self.state();
+        state.is_sending = state.next.is_some();
+        state.next.take()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Runs until the consumer is closed.
 pub(super) async fn run(shared: Arc<Shared>) {
     loop {
-        let commits = std::mem::take(&mut *shared.commits.waiting());
-        let Some(last) = commits.back() else {
+        let Some(commit) = shared.commits.take() else {
             shared.commits.arrived.notified().await;
             continue;
         };
         let mut attempt = Attempt {
             shared: &shared,
             begun: Instant::now(),
-            deadline: last.deadline,
-            left: BTreeMap::new(),
+            deadline: commit.deadline,
+            left: commit.offsets,
             failed: BTreeMap::new(),
         };
-        for commit in &commits {
-            for (partition, offset) in &commit.offsets {
-                let waiting = (partition.clone(), offset.clone());
-                attempt.left.insert(partition.id, waiting);
-            }
-        }
         attempt.run().await;
-        let count = commits.len();
-        for commit in commits {
-            let failure = commit
-                .offsets
-                .iter()
-                .find_map(|(partition, _)| attempt.failed.get(&partition.id));
+        shared.commits.state().is_sending = false;
+        for caller in commit.callers {
+            let mut partitions = caller.partitions.iter();
+            let failure = partitions.find_map(|it| attempt.failed.get(it));
             // The receiver may have been dropped.
-            let _ = commit.done.send(failure.cloned().map_or(Ok(()), Err));
+            let _ = caller.done.send(failure.cloned().map_or(Ok(()), Err));
         }
-        shared.commits.open.fetch_sub(count, Ordering::AcqRel);
         shared.changed();
     }
 }

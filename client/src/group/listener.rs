@@ -1,12 +1,15 @@
 //! Rebalance callbacks.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 
 use corelog_protocol::Offset;
 
-use super::member::Member;
+use super::commits::wait_for;
 use super::offsets::CommittedOffset;
+use super::shared::Shared;
 use super::transactional::GroupOffsets;
 use crate::consumer::SeekTo;
 use crate::error::GroupError;
@@ -18,7 +21,8 @@ pub type Listening<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 /// Callbacks for assigned, revoked and lost partitions. They run inside
 /// [`GroupConsumer::poll`](crate::GroupConsumer::poll) and [`close`](crate::GroupConsumer::close),
 /// never concurrently with the caller's record processing. If a poll is cancelled during a
-/// callback, the next poll repeats that callback.
+/// callback, as by a timer in `select!`, that callback goes on in a task of its own, and the next
+/// poll waits for it.
 pub trait RebalanceListener: Send {
     /// Called for newly assigned partitions before any of their records is returned. Seek here to
     /// choose where they start.
@@ -52,7 +56,7 @@ pub trait RebalanceListener: Send {
 
 /// The consumer operations available to a listener.
 pub struct Rebalance<'a> {
-    pub(super) member: &'a mut Member,
+    pub(super) shared: &'a Arc<Shared>,
 }
 
 impl Rebalance<'_> {
@@ -61,7 +65,7 @@ impl Rebalance<'_> {
     /// # Errors
     /// The partition is not assigned.
     pub fn position(&self, partition: &TopicPartition) -> Result<Option<Offset>, GroupError> {
-        self.member.position(partition)
+        Ok(self.shared.positions.position(partition)?)
     }
 
     /// Sets a partition's position.
@@ -69,14 +73,14 @@ impl Rebalance<'_> {
     /// # Errors
     /// The partition is not assigned.
     pub async fn seek(&mut self, partition: &TopicPartition, to: SeekTo) -> Result<(), GroupError> {
-        self.member.seek(partition, to).await
+        Ok(self.shared.positions.seek(partition, to)?)
     }
 
     /// The positions for a transaction, as
     /// [`GroupConsumer::offsets`](crate::GroupConsumer::offsets).
     #[must_use]
     pub fn offsets(&self) -> GroupOffsets {
-        self.member.offsets()
+        self.shared.offsets(BTreeMap::new())
     }
 
     /// Commits, as [`GroupConsumer::commit`](crate::GroupConsumer::commit).
@@ -84,7 +88,7 @@ impl Rebalance<'_> {
     /// # Errors
     /// The same as for that method.
     pub async fn commit(&mut self) -> Result<(), GroupError> {
-        self.member.commit().await
+        wait_for(self.shared.commit_processed(|_| ())).await
     }
 
     /// Commits, as [`GroupConsumer::commit_offsets`](crate::GroupConsumer::commit_offsets).
@@ -95,6 +99,6 @@ impl Rebalance<'_> {
         &mut self,
         offsets: &[(TopicPartition, CommittedOffset)],
     ) -> Result<(), GroupError> {
-        self.member.commit_offsets(offsets).await
+        wait_for(self.shared.commit_offsets(offsets)?).await
     }
 }

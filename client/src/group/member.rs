@@ -1,24 +1,23 @@
 //! The part of a group member that `poll` drives: the inner consumer, commits, and adding and
 //! revoking partitions.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use corelog_collections::InsertAll;
-use corelog_protocol::Offset;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::commits::Outcome;
+use super::callbacks::Callback;
+use super::commits::{self, Outcome, wait_for};
 use super::member_assignment::{OwnedPartition, TopicIdPartition};
 use super::offsets::{self, CommittedOffset, UnknownTopic};
 use super::shared::Shared;
-use super::transactional::GroupOffsets;
-use crate::consumer::{Beginning, Consumer, SeekTo};
-use crate::error::GroupError;
+use super::{heartbeats, start_offsets};
+use crate::consumer::{Beginning, Consumer, ConsumerBatch, ConsumerRecords, SeekTo};
+use crate::error::{ConsumeError, GroupError};
 use crate::record::TopicPartition;
 
 pub(super) struct Member {
@@ -30,9 +29,9 @@ pub(super) struct Member {
     pub(super) revocation: Option<Revocation>,
     /// Assigned partitions that the listener has not been notified of.
     pub(super) to_announce: Vec<TopicPartition>,
-    /// The first partition since the last rewind that was revoked or lost with polled but
-    /// uncommitted records.
-    pub(super) abandoned: Option<TopicPartition>,
+    pub(super) auto_commit: bool,
+    /// A record counts as processed once it is marked, and not when it is polled.
+    pub(super) awaits_marks: bool,
     /// The time of the next auto-commit.
     next_commit: Instant,
     automatic: Option<Outcome>,
@@ -46,16 +45,23 @@ pub(super) struct Revocation {
 }
 
 impl Member {
-    pub(super) fn new(shared: Arc<Shared>, reader: Consumer, tasks: [AbortHandle; 3]) -> Self {
+    pub(super) fn start(shared: Arc<Shared>, reader: Consumer) -> Self {
+        let background = &shared.background;
+        let tasks = [
+            background.spawn(heartbeats::run(Arc::clone(&shared))),
+            background.spawn(start_offsets::run(Arc::clone(&shared))),
+            background.spawn(commits::run(Arc::clone(&shared))),
+        ];
         Self {
             changes: shared.watch(),
             is_behind: true,
             revocation: None,
             to_announce: Vec::new(),
-            abandoned: None,
-            next_commit: Instant::now() + shared.settings.auto_commit.unwrap_or_default(),
+            auto_commit: shared.settings.auto_commit,
+            awaits_marks: false,
+            next_commit: Instant::now() + shared.settings.auto_commit_interval,
             automatic: None,
-            tasks,
+            tasks: tasks.map(|it| it.abort_handle()),
             shared,
             reader,
         }
@@ -68,6 +74,49 @@ impl Member {
             self.is_behind = true;
         }
         self.is_behind
+    }
+
+    /// Takes up to `limit` buffered records without waiting, and returns whether there were any.
+    pub(super) fn take_records(
+        &mut self,
+        limit: usize,
+        records: &mut ConsumerRecords,
+    ) -> Result<bool, ConsumeError> {
+        // Locked first, or a worker's commit could see the new positions without their records.
+        let unfinished = self.awaits_marks.then(|| self.shared.unfinished());
+        self.reader.take_records(limit, records)?;
+        if let Some(mut unfinished) = unfinished {
+            unfinished.add_records(records);
+        }
+        Ok(!records.is_empty())
+    }
+
+    /// Like [`take_records`](Self::take_records), with whole batches.
+    pub(super) fn take_batches(
+        &mut self,
+        limit: usize,
+        batches: &mut Vec<ConsumerBatch>,
+    ) -> Result<bool, ConsumeError> {
+        let unfinished = self.awaits_marks.then(|| self.shared.unfinished());
+        self.reader.take_batches(limit, batches)?;
+        if let Some(mut unfinished) = unfinished {
+            batches.iter().for_each(|it| unfinished.add_batch(it));
+        }
+        Ok(!batches.is_empty())
+    }
+
+    /// Completes the change that the listener has been told of.
+    pub(super) fn after(&mut self, callback: Callback) {
+        match callback {
+            Callback::Assigned(_) => self.to_announce.clear(),
+            Callback::Revoked(leaving) => {
+                self.give_up(&names(&leaving));
+                self.revocation = None;
+                self.shared
+                    .change(|it| it.member_assignment.revoked(&leaving));
+            }
+            Callback::Lost(_) => self.shared.change(|it| it.member_assignment.clear_lost()),
+        }
     }
 
     /// Starts consuming the incoming partitions that are ready, and queues their callback.
@@ -93,17 +142,8 @@ impl Member {
     /// The caller's earlier commits complete first.
     pub(super) fn begin_revocation(&mut self, partitions: Vec<OwnedPartition>) {
         self.reader.withhold(&names(&partitions));
-        let mut offsets = match self.shared.settings.auto_commit {
-            Some(_) => self.uncommitted(),
-            None => Vec::new(),
-        };
         let revoked: HashSet<&OwnedPartition> = partitions.iter().collect();
-        offsets.retain(|(owned, _)| revoked.contains(owned));
-        let has_nothing_to_wait_for = offsets.is_empty() && self.shared.commits.is_idle();
-        let commit = match has_nothing_to_wait_for {
-            true => None,
-            false => self.push(offsets).ok(),
-        };
+        let commit = Some(self.commit_automatically(|it| revoked.contains(it)));
         self.revocation = Some(Revocation { partitions, commit });
     }
 
@@ -125,29 +165,29 @@ impl Member {
 
     /// Removes partitions from the inner consumer.
     pub(super) fn give_up(&mut self, partitions: &[TopicPartition]) {
-        if self.abandoned.is_none() {
-            let committed = self.shared.membership().member_assignment.last_committed();
-            let is_ahead = |name: &&TopicPartition| {
-                let start = committed.get(*name).copied();
-                self.reader.returned_until(name) > start.or(self.reader.first_position(name))
-            };
-            self.abandoned = partitions.iter().find(is_ahead).cloned();
+        let committed = self.shared.membership().member_assignment.last_committed();
+        let is_ahead = |name: &&TopicPartition| {
+            let start = committed.get(*name).copied();
+            self.reader.returned_until(name) > start.or(self.reader.first_position(name))
+        };
+        if let Some(ahead) = partitions.iter().find(is_ahead) {
+            let abandoned = &mut self.shared.membership().member_assignment.abandoned;
+            abandoned.get_or_insert_with(|| ahead.clone());
         }
         self.reader.give_up(partitions);
+        for partition in partitions {
+            self.shared.unfinished().forget(partition);
+        }
         let removed: HashSet<&TopicPartition> = partitions.iter().collect();
         self.to_announce.retain(|name| !removed.contains(name));
     }
 
     /// Auto-commits the positions of earlier polls, if the interval has elapsed.
-    pub(super) fn commit_when_due(&mut self) {
-        let Some(interval) = self.shared.settings.auto_commit else {
-            return;
-        };
-        let now = Instant::now();
-        if now < self.next_commit {
+    pub(super) fn commit_when_due(&mut self, now: Instant) {
+        if !self.auto_commit || now < self.next_commit {
             return;
         }
-        self.next_commit = now + interval;
+        self.next_commit = now + self.shared.settings.auto_commit_interval;
         if let Some(automatic) = &mut self.automatic {
             match automatic.try_recv() {
                 // The previous auto-commit is still pending. Skip this interval.
@@ -156,54 +196,21 @@ impl Member {
                 Ok(Ok(())) | Err(TryRecvError::Closed) => {}
             }
         }
-        let offsets = self.uncommitted();
-        self.automatic = if offsets.is_empty() {
-            None
-        } else {
-            self.push(offsets).ok()
-        };
+        self.automatic = Some(self.commit_automatically(|_| true));
+    }
+
+    /// With auto-commit, commits what is new of these partitions. The outcome waits for all earlier
+    /// commits in either case.
+    fn commit_automatically(&self, includes: impl Fn(&OwnedPartition) -> bool) -> Outcome {
+        self.shared.commit_processed(|offsets| {
+            offsets.retain(|(owned, _)| self.auto_commit && includes(owned));
+            self.shared.retain_uncommitted(offsets);
+        })
     }
 
     /// When `poll` should wake up to commit.
     pub(super) fn next_commit(&self) -> Option<Instant> {
-        self.shared.settings.auto_commit.map(|_| self.next_commit)
-    }
-
-    /// The position of every partition that is owned and has one.
-    pub(super) fn positions(&self) -> Vec<(OwnedPartition, CommittedOffset)> {
-        let owned = self.owned_by_name();
-        let progress = self.reader.progress().into_iter();
-        progress
-            .filter_map(|progress| {
-                let owned = owned.get(&progress.partition)?;
-                let committed = CommittedOffset {
-                    leader_epoch: progress.epoch,
-                    ..CommittedOffset::from(progress.position)
-                };
-                Some((owned.clone(), committed))
-            })
-            .collect()
-    }
-
-    /// The position of every partition that was polled from, whether or not it is still owned.
-    pub(super) fn offsets(&self) -> GroupOffsets {
-        self.offsets_with_overrides(BTreeMap::new())
-    }
-
-    pub(super) fn offsets_with_overrides(
-        &self,
-        instead: BTreeMap<TopicPartition, CommittedOffset>,
-    ) -> GroupOffsets {
-        let positions = self.reader.progress().into_iter().map(|progress| {
-            let committed = CommittedOffset {
-                leader_epoch: progress.epoch,
-                ..CommittedOffset::from(progress.position)
-            };
-            (progress.partition, committed)
-        });
-        let mut offsets: BTreeMap<_, _> = positions.insert_all();
-        offsets.extend(instead);
-        GroupOffsets::of_member(self, offsets)
+        self.auto_commit.then_some(self.next_commit)
     }
 
     /// Fetches the offsets from the coordinator, since a commit whose response was lost may have
@@ -224,98 +231,20 @@ impl Member {
             let first = self.reader.first_position(&partition.name);
             let known = known.get(&partition.name).copied();
             if let Some(offset) = committed.map(|it| it.offset).or(known).or(first) {
-                self.seek(&partition.name, SeekTo::Offset(offset)).await?;
+                self.reader
+                    .seek(&partition.name, SeekTo::Offset(offset))
+                    .await?;
+                self.shared.unfinished().forget(&partition.name);
             }
         }
         self.reader.forget_returned();
-        self.abandoned = None;
+        self.shared.membership().member_assignment.abandoned = None;
         Ok(())
     }
 
-    /// The positions that the coordinator does not have yet.
-    fn uncommitted(&self) -> Vec<(OwnedPartition, CommittedOffset)> {
-        let mut positions = self.positions();
-        let membership = self.shared.membership();
-        positions.retain(|(owned, at)| {
-            !membership
-                .member_assignment
-                .is_committed(owned.id, at.offset)
-        });
-        positions
-    }
-
-    pub(super) fn owned_by_name(&self) -> HashMap<TopicPartition, OwnedPartition> {
-        let owned = self.shared.membership().member_assignment.owned();
-        owned
-            .into_iter()
-            .map(|owned| (owned.name.clone(), owned))
-            .collect()
-    }
-
-    pub(super) fn push(
-        &self,
-        offsets: Vec<(OwnedPartition, CommittedOffset)>,
-    ) -> Result<Outcome, GroupError> {
-        self.shared.commits.push(&self.shared, offsets)
-    }
-
-    /// Resolves topic names to owned partitions. Fails if one is not owned.
-    pub(super) fn named_offsets(
-        &self,
-        offsets: &[(TopicPartition, CommittedOffset)],
-    ) -> Result<Vec<(OwnedPartition, CommittedOffset)>, GroupError> {
-        let owned = self.owned_by_name();
-        offsets
-            .iter()
-            .map(|(name, offset)| match owned.get(name) {
-                Some(owned) => Ok((owned.clone(), offset.clone())),
-                None => Err(GroupError::NotOwned {
-                    group: self.shared.settings.group_id.clone(),
-                    partition: name.clone(),
-                    reason: self
-                        .shared
-                        .membership()
-                        .member_assignment
-                        .why_not_owned()
-                        .to_owned(),
-                }),
-            })
-            .collect()
-    }
-
-    pub(super) async fn commit(&self) -> Result<(), GroupError> {
-        wait_for(self.push(self.positions())?).await
-    }
-
-    pub(super) async fn commit_offsets(
-        &self,
-        offsets: &[(TopicPartition, CommittedOffset)],
-    ) -> Result<(), GroupError> {
-        wait_for(self.push(self.named_offsets(offsets)?)?).await
-    }
-
     /// Makes the final auto-commit, if enabled, and waits for all earlier commits.
-    pub(super) async fn finish_commits(&self) -> Result<(), GroupError> {
-        let last = match self.shared.settings.auto_commit {
-            Some(_) => self.uncommitted(),
-            None => Vec::new(),
-        };
-        wait_for(self.push(last)?).await
-    }
-
-    pub(super) fn position(
-        &self,
-        partition: &TopicPartition,
-    ) -> Result<Option<Offset>, GroupError> {
-        Ok(self.reader.position(partition)?)
-    }
-
-    pub(super) async fn seek(
-        &mut self,
-        partition: &TopicPartition,
-        to: SeekTo,
-    ) -> Result<(), GroupError> {
-        Ok(self.reader.seek(partition, to).await?)
+    pub(super) fn finish_commits(&self) -> impl Future<Output = Result<(), GroupError>> + use<> {
+        wait_for(self.commit_automatically(|_| true))
     }
 
     pub(super) async fn committed(
@@ -336,7 +265,7 @@ impl Member {
     }
 
     pub(super) async fn lag(&self, partition: &TopicPartition) -> Result<Option<u64>, GroupError> {
-        let Some(position) = self.position(partition)? else {
+        let Some(position) = self.reader.position(partition)? else {
             return Ok(None);
         };
         let ends = self
@@ -351,10 +280,26 @@ impl Member {
 }
 
 impl Drop for Member {
+    /// Completes the commits that were asked for, and leaves the group.
     fn drop(&mut self) {
-        for task in &self.tasks {
-            task.abort();
+        let (shared, tasks) = (Arc::clone(&self.shared), self.tasks.clone());
+        let stop = move |shared: &Shared| {
+            shared.commits.close();
+            tasks.iter().for_each(AbortHandle::abort);
+        };
+        // A late request to leave would remove the member that has restarted under this id.
+        if shared.settings.member_id.is_some() {
+            return stop(&shared);
         }
+        self.shared.background.spawn(async move {
+            let leave = async {
+                drop(wait_for(shared.commits.push(&shared, Vec::new())).await);
+                shared.change(|it| it.leave(Instant::now()));
+                shared.until(|it| !it.is_leaving()).await;
+            };
+            drop(tokio::time::timeout(shared.settings.consumer.api_timeout, leave).await);
+            stop(&shared);
+        });
     }
 }
 
@@ -363,9 +308,4 @@ pub(super) fn names(partitions: &[OwnedPartition]) -> Vec<TopicPartition> {
         .iter()
         .map(|partition| partition.name.clone())
         .collect()
-}
-
-/// The commit task only drops the sender when the consumer is closed.
-pub(super) async fn wait_for(outcome: Outcome) -> Result<(), GroupError> {
-    outcome.await.unwrap_or(Err(GroupError::Closed))
 }

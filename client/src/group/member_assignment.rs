@@ -75,6 +75,9 @@ pub(super) struct MemberAssignment {
     /// Why partitions were last revoked or lost, for commit errors. Empty if none were.
     loss: String,
     next_round: u64,
+    /// The first partition since the last rewind that was revoked or lost with polled but
+    /// uncommitted records.
+    pub(super) abandoned: Option<TopicPartition>,
 }
 
 impl MemberAssignment {

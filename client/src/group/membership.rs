@@ -32,6 +32,8 @@ pub(super) struct MemberConfig {
     pub(super) max_poll_interval: Duration,
     /// Caps a heartbeat's long poll, to keep it below the request timeout.
     pub(super) max_wait: Duration,
+    /// The pause between reporting an error and joining again.
+    pub(super) error_backoff: Duration,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -57,8 +59,10 @@ enum MembershipState {
     Leaving {
         idle: bool,
     },
-    /// Stopped by a fatal error, until the caller subscribes again.
+    /// Stopped by an error that `poll` has to report.
     Failed(GroupError),
+    /// The error has been reported. The next poll rejoins, at this time or later.
+    BackingOff(Instant),
 }
 
 /// The heartbeat fields that are sent only when they change.
@@ -102,8 +106,9 @@ pub(super) struct Membership {
     due: Instant,
     /// The end of the backoff after an error. It delays changes too.
     not_before: Instant,
-    /// `None` during a poll.
-    last_poll_end: Option<Instant>,
+    /// When a poll last ran.
+    last_poll: Instant,
+    is_polling: bool,
     /// The last heartbeat error, reported if joining times out.
     last_error: Option<String>,
 }
@@ -121,7 +126,8 @@ impl Membership {
             interval: Duration::from_secs(5),
             due: now,
             not_before: now,
-            last_poll_end: Some(now),
+            last_poll: now,
+            is_polling: false,
             last_error: None,
         }
     }
@@ -137,7 +143,7 @@ impl Membership {
             self.phase,
             MembershipState::Member { .. } | MembershipState::Joining { .. }
         ) {
-            self.last_poll_end = self.last_poll_end.map(|_| now);
+            self.last_poll = now;
             self.join(now);
         }
     }
@@ -166,7 +172,9 @@ impl Membership {
 
     fn depart(&mut self, idle: bool, now: Instant) {
         let may_be_known = match self.phase {
-            MembershipState::Member { .. } | MembershipState::Leaving { .. } => true,
+            MembershipState::Member { .. }
+            | MembershipState::Leaving { .. }
+            | MembershipState::BackingOff(_) => true,
             MembershipState::Joining { .. } => self.sent.is_some() || self.last_error.is_some(),
             MembershipState::Outside | MembershipState::Idle | MembershipState::Failed(_) => false,
         };
@@ -183,22 +191,30 @@ impl Membership {
         matches!(self.phase, MembershipState::Leaving { .. })
     }
 
-    /// Suspends the poll timeout. Returns true if the member rejoins, so the heartbeat task must be
-    /// woken.
+    /// Suspends the poll timeout, as long as this or [`poll_goes_on`](Self::poll_goes_on) is called
+    /// every `max.poll.interval.ms`. Returns true if the member rejoins, so the heartbeat task must
+    /// be woken.
     pub(super) fn poll_began(&mut self, now: Instant) -> bool {
-        self.last_poll_end = None;
-        let was_away = matches!(
-            self.phase,
-            MembershipState::Idle | MembershipState::Leaving { idle: true }
-        );
-        if was_away {
-            self.join(now);
+        (self.last_poll, self.is_polling) = (now, true);
+        match self.phase {
+            MembershipState::Idle | MembershipState::Leaving { idle: true } => self.join(now),
+            MembershipState::BackingOff(end) => {
+                self.join(now);
+                self.retry_at(end);
+            }
+            _ => return false,
         }
-        was_away
+        true
+    }
+
+    pub(super) fn poll_goes_on(&mut self, now: Instant) {
+        if self.is_polling {
+            self.last_poll = now;
+        }
     }
 
     pub(super) fn poll_ended(&mut self, now: Instant) {
-        self.last_poll_end = Some(now);
+        (self.last_poll, self.is_polling) = (now, false);
     }
 
     /// Returns the heartbeat task's next action.
@@ -210,7 +226,10 @@ impl Membership {
             MembershipState::Joining { .. } if self.member_assignment.has_unreported_loss() => {
                 return Step::WaitUntil(poll_deadline);
             }
-            MembershipState::Outside | MembershipState::Idle | MembershipState::Failed(_) => {
+            MembershipState::Outside
+            | MembershipState::Idle
+            | MembershipState::Failed(_)
+            | MembershipState::BackingOff(_) => {
                 return Step::Wait;
             }
             MembershipState::Joining { .. } => ConsumerGroupHeartbeatRequest::JOIN_EPOCH,
@@ -235,9 +254,14 @@ impl Membership {
         Step::Send(self.heartbeat(epoch, now))
     }
 
-    /// When `max.poll.interval.ms` expires. During a poll, assumes that the poll ends now.
+    /// When `max.poll.interval.ms` expires. During a poll, assumes that the poll ends now. A poll
+    /// that has not run for that time is blocked, and counts as ended then.
     pub(super) fn poll_deadline(&self, now: Instant) -> Instant {
-        self.last_poll_end.unwrap_or(now) + self.identity.max_poll_interval
+        let interval = self.identity.max_poll_interval;
+        match self.is_polling {
+            true => now.min(self.last_poll + interval) + interval,
+            false => self.last_poll + interval,
+        }
     }
 
     /// Abandons the in-flight heartbeat if it is a long poll and there are changes to send. Returns
@@ -401,7 +425,10 @@ impl Membership {
             MembershipState::Leaving { .. } => {
                 sent.epoch < ConsumerGroupHeartbeatRequest::JOIN_EPOCH
             }
-            MembershipState::Outside | MembershipState::Idle | MembershipState::Failed(_) => false,
+            MembershipState::Outside
+            | MembershipState::Idle
+            | MembershipState::Failed(_)
+            | MembershipState::BackingOff(_) => false,
         }
     }
 
@@ -460,11 +487,17 @@ impl Membership {
         self.not_before = at;
     }
 
-    /// Ends the membership, until the caller subscribes again.
+    /// Ends the membership until `poll` has reported the error.
     pub(super) fn fail(&mut self, error: GroupError) {
         self.sent = None;
-        self.member_assignment.lose(error.to_string());
-        self.phase = MembershipState::Failed(error);
+        match self.phase {
+            MembershipState::Joining { .. } | MembershipState::Member { .. } => {
+                self.member_assignment.lose(error.to_string());
+                self.phase = MembershipState::Failed(error);
+            }
+            MembershipState::Leaving { .. } => self.departed(),
+            _ => {}
+        }
     }
 
     /// Makes the next heartbeat due now, subject to backoff. Called when another request reveals a
@@ -488,11 +521,23 @@ impl Membership {
         &self.identity.member_id
     }
 
-    /// Returns the error for `poll`, if any: a fatal error, no subscription, or a join that has
+    /// Returns the error for `poll`, if any: a refusal, no subscription, or a join that has
     /// taken longer than `within`.
     pub(super) fn error(&mut self, now: Instant, within: Duration) -> Option<GroupError> {
         match &mut self.phase {
-            MembershipState::Failed(error) => Some(error.clone()),
+            // Another instance has taken this one's place, and keeps it until the caller subscribes
+            // again.
+            MembershipState::Failed(
+                error @ GroupError::Refused {
+                    code: ErrorCode::FencedInstanceId,
+                    ..
+                },
+            ) => Some(error.clone()),
+            MembershipState::Failed(error) => {
+                let error = error.clone();
+                self.phase = MembershipState::BackingOff(now + self.identity.error_backoff);
+                Some(error)
+            }
             MembershipState::Outside => Some(GroupError::NotSubscribed {
                 group: self.identity.group.clone(),
             }),

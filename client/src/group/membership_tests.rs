@@ -48,6 +48,7 @@ impl Fixture {
             assignor: Some("range".to_owned()),
             max_poll_interval: MAX_POLL,
             max_wait: MAX_POLL,
+            error_backoff: PAUSE,
         };
         let mut membership = Membership::new(identity, now);
         membership.poll_began(now);
@@ -462,6 +463,7 @@ fn a_member_that_stops_polling_leaves_and_comes_back_with_the_next_poll() {
     // A poll may take as long as it likes.
     for _ in 0..100 {
         fixture.now += INTERVAL;
+        fixture.membership.poll_goes_on(fixture.now);
         fixture.send();
         fixture.accept(1, None);
     }
@@ -564,8 +566,9 @@ fn another_subscription_is_said_at_once_and_only_that() {
 }
 
 #[test]
-fn a_fatal_error_ends_the_membership_until_the_next_subscription() {
+fn a_refusal_is_reported_and_only_a_fenced_instance_stays_out() {
     for code in [
+        ErrorCode::GroupAuthorizationFailed,
         ErrorCode::GroupMaxSizeReached,
         ErrorCode::InvalidRegularExpression,
         ErrorCode::UnsupportedAssignor,
@@ -582,18 +585,26 @@ fn a_fatal_error_ends_the_membership_until_the_next_subscription() {
             Pending::Lost(_)
         ));
         fixture.membership.member_assignment.clear_lost();
-        for _ in 0..2 {
-            let error = fixture
-                .membership
-                .error(fixture.now, MAX_POLL)
-                .expect("refused");
-            assert!(
-                matches!(&error, GroupError::Refused { code: found, message, .. } if *found == code && message == "so there"),
-                "{error}"
-            );
-            assert!(!error.is_retriable());
+        let error = fixture
+            .membership
+            .error(fixture.now, MAX_POLL)
+            .expect("refused");
+        assert!(
+            matches!(&error, GroupError::Refused { code: found, message, .. } if *found == code && message == "so there"),
+            "{error}"
+        );
+        assert!(!error.is_retriable());
+        assert_eq!(fixture.next(), Step::Wait, "only a poll rejoins");
+        let rejoins = fixture.membership.poll_began(fixture.now);
+        assert_eq!(rejoins, code != ErrorCode::FencedInstanceId);
+        let again = fixture.membership.error(fixture.now, MAX_POLL);
+        assert_eq!(again.is_none(), rejoins);
+        if rejoins {
+            assert_eq!(fixture.next(), Step::WaitUntil(fixture.now + PAUSE));
+            fixture.now += PAUSE;
+        } else {
+            fixture.subscribe(&["orders"]);
         }
-        fixture.subscribe(&["orders"]);
         assert_eq!(fixture.send().member_epoch, 0);
     }
 }

@@ -1,10 +1,12 @@
 //! The group consumer (KIP-848). The group coordinator, a broker shard, assigns partitions and
 //! stores committed offsets.
 //!
-//! The member's state is in [`Membership`](membership::Membership). Three background tasks send
-//! heartbeats, fetch the start offsets of new partitions, and commit offsets. Everything visible to
-//! the caller happens in `poll`: revoking and adding partitions, and calling the listener.
+//! The member's state is in [`Membership`](membership::Membership). Three tasks on the
+//! [background thread](crate::background) send heartbeats, fetch the start offsets of new
+//! partitions, and commit offsets. Everything visible to the caller happens in `poll`: revoking and
+//! adding partitions, and calling the listener.
 
+mod callbacks;
 mod commits;
 mod heartbeats;
 mod listener;
@@ -12,11 +14,16 @@ mod member;
 mod member_assignment;
 mod membership;
 mod offsets;
+mod polling;
+mod positions;
+mod run;
 mod shared;
 mod start_offsets;
 mod transactional;
+mod unfinished;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -31,18 +38,23 @@ use tokio::time::Instant;
 
 pub use listener::{Listening, Rebalance, RebalanceListener};
 pub use offsets::CommittedOffset;
+pub use run::Concurrency;
 pub use transactional::GroupOffsets;
 pub(crate) use transactional::TxnOffsetCommitError;
+pub use unfinished::Progress;
 
+use crate::background;
 use crate::cluster::Cluster;
 use crate::config::{ClientConfig, GroupSettings};
 use crate::consumer::{Consumer, ConsumerBatch, ConsumerRecords, SeekTo};
-use crate::error::{ConnectError, ConsumeError, GroupError};
+use crate::error::{ConnectError, GroupError};
 use crate::record::{ConsumerRecord, TopicPartition};
-use commits::Outcome;
+use callbacks::{Callback, Callbacks};
+use commits::{Outcome, wait_for};
 use member::{Member, names};
 use member_assignment::Pending;
 use membership::Subscription;
+use polling::RevokeWhen;
 use shared::Shared;
 
 /// Consumes as a member of a group. Each partition of the subscribed topics is assigned to one
@@ -50,18 +62,19 @@ use shared::Shared;
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-/// use std::time::Duration;
-///
-/// use corelog_client::{ClientConfig, GroupConsumer};
+/// use corelog_client::{ClientConfig, Concurrency, ConsumerRecord, GroupConsumer};
 ///
 /// let config = ClientConfig::new()
 ///     .set("bootstrap.servers", "127.0.0.1:9190")
 ///     .set("group.id", "billing");
 /// let mut consumer = GroupConsumer::new(&config).await?;
 /// consumer.subscribe(["orders"])?;
-/// for record in consumer.poll(Duration::from_secs(1)).await? {
+/// let stop = async { drop(tokio::signal::ctrl_c().await) };
+/// let handler = async |record: ConsumerRecord| {
 ///     println!("{}-{}: {:?}", record.partition, record.offset, record.value);
-/// }
+///     Ok(())
+/// };
+/// consumer.run_until(stop, Concurrency::in_key_order(100), handler).await?;
 /// consumer.close().await?;
 /// # Ok(())
 /// # }
@@ -69,11 +82,26 @@ use shared::Shared;
 ///
 /// # At-least-once processing
 ///
-/// With `enable.auto.commit`, `poll` commits the records returned by earlier polls every
-/// `auto.commit.interval.ms` and before it revokes a partition. [`close`](Self::close) commits too.
-/// An application that processes all records before it polls again loses none, but may see
-/// duplicates after a crash. Without auto-commit, call [`commit`](Self::commit) or one of its
-/// variants.
+/// | with | a record counts as processed |
+/// |---|---|
+/// | [`run_until`](Self::run_until) | when its handler has succeeded |
+/// | [`poll`](Self::poll) or [`stream`](Self::stream), and [`progress`](Self::progress) | when it is marked as done |
+/// | `poll` or `stream` alone | at the next poll, commit or [`close`](Self::close) |
+///
+/// The last way skips records if their processing is cancelled or runs beside the next poll.
+///
+/// With `enable.auto.commit`, `poll` commits the processed records every `auto.commit.interval.ms`
+/// and before it revokes a partition, and `close` commits them too. Without auto-commit, call
+/// [`commit`](Self::commit) or one of its variants. A crash repeats what was not committed.
+///
+/// # Membership
+///
+/// Heartbeats and commits are sent by a thread that all members of a process share, over
+/// connections that carry no records. So a member stays in its group however busy its runtime is,
+/// as long as it polls within `max.poll.interval.ms`.
+///
+/// A dropped consumer commits nothing more. It leaves the group in the background if the process
+/// lives on, unless it has a `group.member.id`.
 ///
 /// # Exactly-once processing
 ///
@@ -104,10 +132,22 @@ use shared::Shared;
 /// | `default.api.timeout.ms` | 60000 | timeout of commits and similar calls, and of joining in `poll` |
 pub struct GroupConsumer {
     member: Member,
-    listener: Option<Box<dyn RebalanceListener>>,
+    callbacks: Callbacks,
+}
+
+impl fmt::Debug for GroupConsumer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("GroupConsumer")
+            .field("cluster", &self.member.shared.cluster)
+            .field("group", &self.member.shared.settings.group_id)
+            .field("member_id", &self.member_id())
+            .field("assignment", &self.assignment())
+            .finish_non_exhaustive()
+    }
 }
 
 /// A pending commit. Dropping it does not cancel the commit.
+#[derive(Debug)]
 #[must_use = "await it to see commit errors, or drop it to ignore them"]
 pub struct PendingCommit {
     outcome: Outcome,
@@ -125,7 +165,7 @@ impl Future for PendingCommit {
 
 impl GroupConsumer {
     /// Validates the config and connects to the cluster, retrying for up to
-    /// `default.api.timeout.ms`. Background tasks run on the current tokio runtime.
+    /// `default.api.timeout.ms`. Records are fetched on the current tokio runtime.
     ///
     /// # Errors
     /// A setting is unknown, missing or out of range, or no bootstrap server responds.
@@ -139,15 +179,12 @@ impl GroupConsumer {
             let cluster =
                 Cluster::connect(consumer.connection.clone(), consumer.api_timeout).await?;
             let reader = Consumer::start(consumer.clone(), Arc::clone(&cluster));
-            let shared = Arc::new(Shared::new(settings, cluster));
-            let tasks = [
-                tokio::spawn(heartbeats::run(Arc::clone(&shared))).abort_handle(),
-                tokio::spawn(start_offsets::run(Arc::clone(&shared))).abort_handle(),
-                tokio::spawn(commits::run(Arc::clone(&shared))).abort_handle(),
-            ];
+            let background = background::runtime();
+            let background = background.map_err(|it| ConnectError::NoThread(Arc::new(it)))?;
+            let shared = Shared::new(settings, cluster, reader.positions(), background);
             Ok(Self {
-                member: Member::new(shared, reader, tasks),
-                listener: None,
+                member: Member::start(Arc::new(shared), reader),
+                callbacks: Callbacks::default(),
             })
         })
     }
@@ -200,15 +237,26 @@ impl GroupConsumer {
 
     /// Sets the rebalance listener, replacing any previous one.
     pub fn set_rebalance_listener(&mut self, listener: impl RebalanceListener + 'static) {
-        self.listener = Some(Box::new(listener));
+        self.callbacks.set_listener(listener);
+    }
+
+    /// Returns a handle that marks records as processed. A record that is polled from now on is
+    /// committed only once it is marked, so the application must mark every record, also those that
+    /// it skips.
+    #[must_use]
+    pub fn progress(&mut self) -> Progress {
+        self.member.awaits_marks = true;
+        let shared = Arc::clone(&self.member.shared);
+        Progress { shared }
     }
 
     /// Returns up to `max.poll.records` records as soon as any are available, or none after
     /// `timeout`. First applies assignment changes, and auto-commits if due.
     ///
     /// # Errors
-    /// A partition cannot be read (it stays stopped until a seek), the group cannot be joined, or
-    /// there is no subscription.
+    /// A partition cannot be read (see [`Consumer::poll`]), the group cannot be joined, or there is
+    /// no subscription. After a refusal, such as a denial, later polls join again every
+    /// `retry.backoff.max.ms`. Only `FENCED_INSTANCE_ID` lasts until the next subscription.
     pub async fn poll(&mut self, timeout: Duration) -> Result<ConsumerRecords, GroupError> {
         let limit = self.member.shared.settings.consumer.max_poll_records;
         self.poll_records(timeout, limit).await
@@ -220,9 +268,8 @@ impl GroupConsumer {
         limit: usize,
     ) -> Result<ConsumerRecords, GroupError> {
         let mut records = Vec::new();
-        self.poll_with(timeout, RevokeWhen::Now, |reader| {
-            reader.take_records(limit, &mut records)?;
-            Ok(!records.is_empty())
+        self.poll_with(timeout, RevokeWhen::Now, |it| {
+            it.take_records(limit, &mut records)
         })
         .await?;
         Ok(records)
@@ -239,9 +286,8 @@ impl GroupConsumer {
         limit: usize,
     ) -> Result<Vec<ConsumerBatch>, GroupError> {
         let mut batches = Vec::new();
-        self.poll_with(timeout, RevokeWhen::Now, |reader| {
-            reader.take_batches(limit, &mut batches)?;
-            Ok(!batches.is_empty())
+        self.poll_with(timeout, RevokeWhen::Now, |it| {
+            it.take_batches(limit, &mut batches)
         })
         .await?;
         Ok(batches)
@@ -255,9 +301,8 @@ impl GroupConsumer {
     ) -> Result<Option<ConsumerRecords>, GroupError> {
         let limit = self.member.shared.settings.consumer.max_poll_records;
         let mut records = Vec::new();
-        let polled = self.poll_with(timeout, RevokeWhen::Later, |reader| {
-            reader.take_records(limit, &mut records)?;
-            Ok(!records.is_empty())
+        let polled = self.poll_with(timeout, RevokeWhen::Later, |it| {
+            it.take_records(limit, &mut records)
         });
         Ok(polled.await?.then_some(records))
     }
@@ -307,121 +352,27 @@ impl GroupConsumer {
         self.reconcile(RevokeWhen::Now).await;
     }
 
-    /// Returns false, without polling, if a deferred revocation is pending.
-    async fn poll_with(
-        &mut self,
-        timeout: Duration,
-        revoke_when: RevokeWhen,
-        mut take: impl FnMut(&mut Consumer) -> Result<bool, ConsumeError>,
-    ) -> Result<bool, GroupError> {
-        let deadline = Instant::now() + timeout.min(crate::TIMEOUT_MAX);
-        let _polling = PollGuard::begin(&self.member.shared);
-        let within = self.member.shared.settings.consumer.api_timeout;
-        loop {
-            // Records returned by earlier polls count as processed.
-            self.member.commit_when_due();
-            if self.member.is_behind() && !self.reconcile(revoke_when).await {
-                return Ok(false);
-            }
-            let error = self
-                .member
-                .shared
-                .membership()
-                .error(Instant::now(), within);
-            if let Some(error) = error {
-                return Err(error);
-            }
-            if take(&mut self.member.reader)? {
-                return Ok(true);
-            }
-            let next_commit = self.member.next_commit().unwrap_or(deadline);
-            let Member {
-                reader, changes, ..
-            } = &mut self.member;
-            tokio::select! {
-                () = reader.arrived() => {}
-                _ = changes.changed() => self.member.is_behind = true,
-                () = tokio::time::sleep_until(next_commit.min(deadline)) => {
-                    if Instant::now() >= deadline {
-                        return Ok(true);
-                    }
-                }
-            }
-        }
-    }
-
-    /// Reconciles with the target assignment, without waiting for the coordinator. Returns false if
-    /// partitions must be released but `revoke_when` defers that.
-    fn reconcile(&mut self, revoke_when: RevokeWhen) -> BoxFuture<'_, bool> {
-        Box::pin(async move {
-            let Self { member, listener } = self;
-            loop {
-                if !member.to_announce.is_empty() {
-                    let partitions = member.to_announce.clone();
-                    if let Some(listener) = listener {
-                        let rebalance = Rebalance { member };
-                        listener.assigned(rebalance, &partitions).await;
-                    }
-                    member.to_announce.clear();
-                }
-                let pending = member.shared.membership().member_assignment.pending();
-                match pending {
-                    Pending::Lost(_) | Pending::Revoke(_) if revoke_when == RevokeWhen::Later => {
-                        return false;
-                    }
-                    Pending::Lost(lost) => {
-                        let lost = names(&lost);
-                        member.revocation = None;
-                        member.give_up(&lost);
-                        if let Some(listener) = listener {
-                            listener.lost(&lost).await;
-                        }
-                        member
-                            .shared
-                            .change(|membership| membership.member_assignment.clear_lost());
-                    }
-                    // Finish a revocation in progress, even if the partitions were reassigned to this
-                    // member.
-                    _ if member.revocation.is_some() => {
-                        let Some(leaving) = member.revocable() else {
-                            // The commit task signals a change when it completes.
-                            member.is_behind = false;
-                            return true;
-                        };
-                        let partitions = names(&leaving);
-                        if let Some(listener) = listener {
-                            let rebalance = Rebalance { member };
-                            listener.revoked(rebalance, &partitions).await;
-                        }
-                        member.give_up(&partitions);
-                        member.revocation = None;
-                        member
-                            .shared
-                            .change(|membership| membership.member_assignment.revoked(&leaving));
-                    }
-                    Pending::Revoke(leaving) => member.begin_revocation(leaving),
-                    Pending::Take => member.add_assigned(),
-                    Pending::Nothing => {
-                        member.is_behind = false;
-                        return true;
-                    }
-                }
-            }
-        })
-    }
-
-    /// Returns an endless stream of records, which continues after errors. A record counts as
-    /// processed when the next one is requested.
+    /// Returns an endless stream of records, which continues after errors. Unless records are
+    /// marked through [`progress`](Self::progress), one counts as processed when the next one is
+    /// requested.
     pub fn stream(&mut self) -> impl Stream<Item = Result<ConsumerRecord, GroupError>> + Send + '_ {
-        stream::unfold(self, |consumer| async move {
+        stream::unfold((self, false), |(consumer, must_pause)| async move {
+            if must_pause {
+                tokio::time::sleep(consumer.member.shared.cluster.settings().retry_backoff.max)
+                    .await;
+            }
             loop {
                 match consumer.poll_records(Duration::from_secs(3600), 1).await {
                     Ok(mut records) => {
                         if let Some(record) = records.pop() {
-                            return Some((Ok(record), consumer));
+                            return Some((Ok(record), (consumer, false)));
                         }
                     }
-                    Err(error) => return Some((Err(error), consumer)),
+                    Err(error) => {
+                        // Some errors of the group would come again at once.
+                        let must_pause = !matches!(error, GroupError::Consume(_));
+                        return Some((Err(error), (consumer, must_pause)));
+                    }
                 }
             }
         })
@@ -462,7 +413,7 @@ impl GroupConsumer {
     /// # Errors
     /// The partition is not assigned.
     pub async fn seek(&mut self, partition: &TopicPartition, to: SeekTo) -> Result<(), GroupError> {
-        self.member.seek(partition, to).await
+        Ok(self.member.reader.seek(partition, to).await?)
     }
 
     /// The offset of the next record that `poll` returns; `None` while it is being looked up.
@@ -470,7 +421,7 @@ impl GroupConsumer {
     /// # Errors
     /// The partition is not assigned.
     pub fn position(&self, partition: &TopicPartition) -> Result<Option<Offset>, GroupError> {
-        self.member.position(partition)
+        Ok(self.member.reader.position(partition)?)
     }
 
     /// Queries the leader for the end offset, and returns its distance from the position. `None`
@@ -498,7 +449,7 @@ impl GroupConsumer {
         self.member.committed(partitions)
     }
 
-    /// Commits the position of every partition, marking all polled records as processed. Returns
+    /// Commits the processed records: all polled ones, unless they have to be marked. Returns
     /// once the commit is durable. A commit that races with a rebalance is retried while the member
     /// still owns the partitions.
     ///
@@ -506,7 +457,8 @@ impl GroupConsumer {
     /// [`GroupError::NotOwned`] or [`GroupError::Fenced`] if partitions were reassigned. Also fails
     /// if the commit is rejected, or `default.api.timeout.ms` expires.
     pub fn commit(&self) -> impl Future<Output = Result<(), GroupError>> + Send {
-        self.member.commit()
+        let shared = &self.member.shared;
+        async move { wait_for(shared.commit_processed(|_| ())).await }
     }
 
     /// Commits these offsets. Each is the next offset to consume: the last processed offset plus
@@ -518,29 +470,29 @@ impl GroupConsumer {
         &self,
         offsets: &[(TopicPartition, CommittedOffset)],
     ) -> impl Future<Output = Result<(), GroupError>> + Send {
-        self.member.commit_offsets(offsets)
+        let shared = &self.member.shared;
+        async move { wait_for(shared.commit_offsets(offsets)?).await }
     }
 
-    /// Like [`commit`](Self::commit), without waiting. Commits are sent in call order.
+    /// Like [`commit`](Self::commit), without waiting. Commits are sent in call order, and those that
+    /// wait are merged, so committing each record is cheap.
     ///
     /// # Errors
-    /// [`GroupError::TooManyCommits`]. [`PendingCommit`] resolves to the result of the commit
-    /// itself.
+    /// None. [`PendingCommit`] resolves to the result of the commit.
     pub fn commit_async(&self) -> Result<PendingCommit, GroupError> {
-        let outcome = self.member.push(self.member.positions())?;
+        let outcome = self.member.shared.commit_processed(|_| ());
         Ok(PendingCommit { outcome })
     }
 
     /// Like [`commit_offsets`](Self::commit_offsets), without waiting.
     ///
     /// # Errors
-    /// Like [`commit_async`](Self::commit_async), and [`GroupError::NotOwned`].
+    /// [`GroupError::NotOwned`].
     pub fn commit_offsets_async(
         &self,
         offsets: &[(TopicPartition, CommittedOffset)],
     ) -> Result<PendingCommit, GroupError> {
-        let offsets = self.member.named_offsets(offsets)?;
-        let outcome = self.member.push(offsets)?;
+        let outcome = self.member.shared.commit_offsets(offsets)?;
         Ok(PendingCommit { outcome })
     }
 
@@ -554,7 +506,7 @@ impl GroupConsumer {
     /// records.
     #[must_use]
     pub fn offsets(&self) -> GroupOffsets {
-        self.member.offsets()
+        self.member.shared.offsets(BTreeMap::new())
     }
 
     /// Like [`offsets`](Self::offsets), with `instead` overriding some positions.
@@ -562,13 +514,13 @@ impl GroupConsumer {
         &self,
         instead: BTreeMap<TopicPartition, CommittedOffset>,
     ) -> GroupOffsets {
-        self.member.offsets_with_overrides(instead)
+        self.member.shared.offsets(instead)
     }
 
     /// Like [`offsets`](Self::offsets), with explicit offsets.
     #[must_use]
     pub fn offsets_at(&self, offsets: &[(TopicPartition, CommittedOffset)]) -> GroupOffsets {
-        GroupOffsets::of_member(&self.member, offsets.iter().cloned())
+        GroupOffsets::of_member(&self.member.shared, offsets.iter().cloned())
     }
 
     /// Like [`offsets_at`](Self::offsets_at), for partitions of any topic that are read by whoever
@@ -586,7 +538,7 @@ impl GroupConsumer {
         owned: &TopicPartition,
         offsets: &[(TopicPartition, CommittedOffset)],
     ) -> GroupOffsets {
-        GroupOffsets::tied_to(&self.member, owned, offsets.iter().cloned())
+        GroupOffsets::tied_to(&self.member.shared, owned, offsets.iter().cloned())
     }
 
     /// Seeks every partition to its committed offset or, if there is none, to this member's initial
@@ -618,73 +570,25 @@ impl GroupConsumer {
         // Release lost partitions first, so that they are not committed.
         self.reconcile(RevokeWhen::Now).await;
         let committed = self.member.finish_commits().await;
-        let Self { member, listener } = self;
-        let owned = names(&member.shared.membership().member_assignment.owned());
-        member.reader.withhold(&owned);
-        if let Some(listener) = listener
-            && !owned.is_empty()
-        {
-            listener.revoked(Rebalance { member }, &owned).await;
+        let owned = self.member.shared.membership().member_assignment.owned();
+        if !owned.is_empty() {
+            self.member.reader.withhold(&names(&owned));
+            self.call(&Callback::Revoked(owned)).await;
         }
+        let member = &mut self.member;
         member.revocation = None;
-        let assigned = member.reader.assignment();
-        member.give_up(&assigned);
-        member
-            .shared
-            .change(|membership| membership.leave(Instant::now()));
-        let departed = self.wait_until_departed(start).await;
-        committed.and(departed)
-    }
-
-    async fn wait_until_departed(&mut self, start: Instant) -> Result<(), GroupError> {
-        let settings = &self.member.shared.settings;
-        let deadline = start + settings.consumer.api_timeout;
-        let mut changes = self.member.shared.watch();
-        loop {
-            changes.borrow_and_update();
-            if !self.member.shared.membership().is_leaving() {
-                return Ok(());
-            }
-            let changed = tokio::time::timeout_at(deadline, changes.changed()).await;
-            if changed.is_err() {
-                return Err(GroupError::Timeout {
-                    group: settings.group_id.clone(),
-                    action: "leaving",
-                    waited: start.elapsed(),
-                    reason: "the coordinator has not responded: the member's session will time out"
-                        .to_owned(),
-                });
-            }
-        }
-    }
-}
-
-/// When a poll releases revoked and lost partitions.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum RevokeWhen {
-    Now,
-    /// When the transaction that has read them has ended.
-    Later,
-}
-
-/// Suspends the poll timeout while the caller is in `poll`.
-struct PollGuard {
-    shared: Arc<Shared>,
-}
-
-impl PollGuard {
-    fn begin(shared: &Arc<Shared>) -> Self {
-        if shared.membership().poll_began(Instant::now()) {
-            shared.wake_heartbeat.notify_one();
-        }
-        Self {
-            shared: Arc::clone(shared),
-        }
-    }
-}
-
-impl Drop for PollGuard {
-    fn drop(&mut self) {
-        self.shared.membership().poll_ended(Instant::now());
+        member.give_up(&member.reader.assignment());
+        let (shared, settings) = (&member.shared, &member.shared.settings);
+        shared.change(|membership| membership.leave(Instant::now()));
+        let departed = shared.until(|it| !it.is_leaving());
+        let departed =
+            tokio::time::timeout_at(start + settings.consumer.api_timeout, departed).await;
+        committed.and(departed.map_err(|_| GroupError::Timeout {
+            group: settings.group_id.clone(),
+            action: "leaving",
+            waited: start.elapsed(),
+            reason:
+                "the coordinator has not responded: the member's session will time out".to_owned(),
+        }))
     }
 }

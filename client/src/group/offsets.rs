@@ -137,15 +137,14 @@ async fn ask(
     request: OffsetFetchRequest,
 ) -> Result<OffsetFetchResponse, RequestError> {
     if shared.settings.consumer.isolation == IsolationLevel::ReadUncommitted {
-        return shared.coordinator.call(&request).await;
+        return shared.call(request).await;
     }
-    let stable = StableOffsetFetchRequest(request);
-    match shared.coordinator.call(&stable).await {
+    match shared.call(StableOffsetFetchRequest(request.clone())).await {
         // A broker without transactions has only stable offsets.
         Err(RequestError::Broker {
             code: ErrorCode::UnsupportedVersion,
             ..
-        }) => shared.coordinator.call(&stable.0).await,
+        }) => shared.call(request).await,
         answer => Ok(answer?.0),
     }
 }

@@ -12,7 +12,6 @@ use super::member_assignment::{StartOffset, TopicIdPartition};
 use super::offsets::{OffsetFetchError, fetch_once};
 use super::shared::Shared;
 use crate::backoff::Backoff;
-use crate::cluster::Cluster;
 use crate::error::RequestError;
 
 /// Runs until the consumer is closed.
@@ -56,7 +55,7 @@ async fn find_some(
     member: Option<corelog_protocol::native::MemberEpoch>,
     wanted: &[(TopicIdPartition, u64)],
 ) -> Vec<(TopicIdPartition, u64, StartOffset)> {
-    let names = match names_of(&shared.cluster, wanted).await {
+    let names = match names_of(shared, wanted).await {
         Ok(names) => names,
         Err(error) => {
             debug!(%error, "the names of topics are not known yet");
@@ -107,10 +106,10 @@ async fn find_some(
 
 /// The names of topics: from the metadata at hand, or else from a broker.
 async fn names_of(
-    cluster: &Cluster,
+    shared: &Shared,
     wanted: &[(TopicIdPartition, u64)],
 ) -> Result<HashMap<TopicId, Arc<str>>, RequestError> {
-    let image = cluster.image();
+    let image = shared.cluster.image();
     let mut names: HashMap<TopicId, Arc<str>> = image
         .topics
         .values()
@@ -128,7 +127,7 @@ async fn names_of(
     let request = MetadataRequest {
         topics: Some(unknown.into_iter().map(TopicSelector::Id).collect()),
     };
-    let response = cluster.call_any(&request).await?;
+    let response = shared.control.call_any(&request).await?;
     for topic in response.topics {
         if topic.error == ErrorCode::None {
             names.insert(topic.id, topic.name.as_str().into());

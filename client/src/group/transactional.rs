@@ -17,7 +17,6 @@ use corelog_protocol::{ErrorCode, IsolationLevel, ProducerEpoch, ProducerId, Top
 use tokio::time::Instant;
 
 use super::commits::is_retriable_commit_error;
-use super::member::Member;
 use super::member_assignment::OwnedPartition;
 use super::offsets::CommittedOffset;
 use super::shared::Shared;
@@ -91,12 +90,12 @@ impl GroupOffsets {
 
     /// Lost partitions are kept, so that they fail the transaction.
     pub(super) fn of_member(
-        member: &Member,
+        shared: &Arc<Shared>,
         offsets: impl IntoIterator<Item = (TopicPartition, CommittedOffset)>,
     ) -> Self {
-        let mut owned = member.owned_by_name();
-        let mut this = Self::without_member(member.shared.settings.group_id.clone(), offsets);
-        let membership = member.shared.membership();
+        let mut owned = shared.owned_by_name();
+        let mut this = Self::without_member(shared.settings.group_id.clone(), offsets);
+        let membership = shared.membership();
         for (partition, entry) in &mut this.entries {
             entry.owned = owned.remove(partition);
             entry.is_committed = (entry.owned.as_ref()).is_some_and(|it| {
@@ -105,23 +104,24 @@ impl GroupOffsets {
                     .is_committed(it.id, entry.offset.offset)
             });
         }
-        this.abandoned.clone_from(&member.abandoned);
-        this.member = Some(Arc::clone(&member.shared));
+        this.abandoned
+            .clone_from(&membership.member_assignment.abandoned);
+        this.member = Some(Arc::clone(shared));
         this
     }
 
     pub(super) fn tied_to(
-        member: &Member,
+        shared: &Arc<Shared>,
         owned: &TopicPartition,
         offsets: impl IntoIterator<Item = (TopicPartition, CommittedOffset)>,
     ) -> Self {
-        let shared = &member.shared;
-        let owned = shared.membership().member_assignment.find_owned(owned);
+        let member_assignment = &shared.membership().member_assignment;
+        let owned = member_assignment.find_owned(owned);
         let mut this = Self::without_member(shared.settings.group_id.clone(), offsets);
         for entry in this.entries.values_mut() {
             entry.owned.clone_from(&owned);
         }
-        this.abandoned.clone_from(&member.abandoned);
+        this.abandoned.clone_from(&member_assignment.abandoned);
         this.member = Some(Arc::clone(shared));
         this
     }
@@ -140,7 +140,7 @@ impl GroupOffsets {
     /// Returns a setting that exactly-once processing requires and the consumer lacks.
     pub(crate) fn lacking_setting(&self) -> Option<&'static str> {
         let settings = &self.member.as_ref()?.settings;
-        if settings.auto_commit.is_some() {
+        if settings.auto_commit {
             return Some("enable.auto.commit=false");
         }
         (settings.consumer.isolation != IsolationLevel::ReadCommitted)
@@ -213,7 +213,7 @@ impl GroupOffsets {
             topics: by_topic(&named),
         };
         let response = match &self.member {
-            Some(member) => member.coordinator.call(&request).await,
+            Some(member) => member.call(request).await,
             None => {
                 let coordinator = Coordinator::new(Arc::clone(cluster), self.group.clone());
                 coordinator.call(&request).await

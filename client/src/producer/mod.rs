@@ -24,6 +24,7 @@ mod settle;
 mod shared;
 mod transaction;
 
+use std::fmt;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -108,6 +109,15 @@ use shared::{Shared, TopicAccumulators};
 #[derive(Clone)]
 pub struct Producer {
     handle: Arc<Handle>,
+}
+
+impl fmt::Debug for Producer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Producer")
+            .field("cluster", &self.handle.shared.cluster)
+            .field("transactional_id", &self.handle.shared.transactional_id())
+            .finish_non_exhaustive()
+    }
 }
 
 /// Stops the tasks when the last clone is dropped.

@@ -8,6 +8,7 @@ mod output;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::error::Error;
+use std::fmt;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::OnceLock;
@@ -84,6 +85,15 @@ pub struct Transform {
     has_processed: bool,
     /// Polled records that are not processed yet. They may carry over to the next transaction.
     waiting: VecDeque<ConsumerRecord>,
+}
+
+impl fmt::Debug for Transform {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Transform")
+            .field("consumer", &self.consumer)
+            .field("producer", &self.output.producer)
+            .finish_non_exhaustive()
+    }
 }
 
 /// Why a transaction takes no more records.

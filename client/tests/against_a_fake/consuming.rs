@@ -11,14 +11,14 @@ use futures_util::{StreamExt, pin_mut};
 
 use crate::fake::{FakeBroker, State};
 
-const LONG: Duration = Duration::from_secs(20);
-const MODES: [&str; 2] = ["fetch", "subscribe"];
+pub(crate) const LONG: Duration = Duration::from_secs(20);
+pub(crate) const MODES: [&str; 2] = ["fetch", "subscribe"];
 
-fn partition(index: i32) -> TopicPartition {
+pub(crate) fn partition(index: i32) -> TopicPartition {
     TopicPartition::new("orders", PartitionIndex::new(index))
 }
 
-fn config(broker: &FakeBroker, mode: &str) -> ClientConfig {
+pub(crate) fn config(broker: &FakeBroker, mode: &str) -> ClientConfig {
     broker
         .config()
         .set("fetch.mode", mode)
@@ -27,7 +27,7 @@ fn config(broker: &FakeBroker, mode: &str) -> ClientConfig {
 }
 
 /// Writes `count` records, in batches of a few, each with its number as value and as time.
-async fn fill(broker: &FakeBroker, index: i32, numbers: std::ops::Range<i64>) {
+pub(crate) async fn fill(broker: &FakeBroker, index: i32, numbers: std::ops::Range<i64>) {
     let config = broker.config().set("batch.size", 400);
     let producer = Producer::new(&config).await.unwrap();
     let mut deliveries = Vec::new();
@@ -43,7 +43,7 @@ async fn fill(broker: &FakeBroker, index: i32, numbers: std::ops::Range<i64>) {
     try_join_all(deliveries).await.unwrap();
 }
 
-async fn poll(consumer: &mut Consumer, count: usize) -> Vec<ConsumerRecord> {
+pub(crate) async fn poll(consumer: &mut Consumer, count: usize) -> Vec<ConsumerRecord> {
     let mut records = Vec::new();
     while records.len() < count {
         let polled = consumer.poll(LONG).await.unwrap();
@@ -53,7 +53,7 @@ async fn poll(consumer: &mut Consumer, count: usize) -> Vec<ConsumerRecord> {
     records
 }
 
-fn values(records: &[ConsumerRecord]) -> Vec<i64> {
+pub(crate) fn values(records: &[ConsumerRecord]) -> Vec<i64> {
     records
         .iter()
         .map(|record| {

@@ -18,7 +18,7 @@ fn partition(index: i32) -> TopicPartition {
     TopicPartition::new("orders", PartitionIndex::new(index))
 }
 
-fn config(broker: &FakeBroker) -> ClientConfig {
+pub(crate) fn config(broker: &FakeBroker) -> ClientConfig {
     broker
         .config()
         .set("group.id", "billing")
@@ -37,7 +37,7 @@ async fn fill(broker: &FakeBroker, index: i32, records: usize) {
 }
 
 /// A broker with two partitions of ten records each, of which the group's only member gets these.
-async fn broker_assigning(assigned: &[i32]) -> FakeBroker {
+pub(crate) async fn broker_assigning(assigned: &[i32]) -> FakeBroker {
     let broker = FakeBroker::start(&[("orders", 2)]).await;
     for index in 0..2 {
         fill(&broker, index, 10).await;
@@ -46,7 +46,7 @@ async fn broker_assigning(assigned: &[i32]) -> FakeBroker {
     broker
 }
 
-async fn member(config: &ClientConfig) -> GroupConsumer {
+pub(crate) async fn member(config: &ClientConfig) -> GroupConsumer {
     let mut consumer = GroupConsumer::new(config).await.unwrap();
     consumer.subscribe(["orders"]).unwrap();
     consumer
@@ -72,7 +72,7 @@ async fn poll_until(
     read
 }
 
-async fn read(consumer: &mut GroupConsumer, records: usize) -> Vec<(i32, i64)> {
+pub(crate) async fn read(consumer: &mut GroupConsumer, records: usize) -> Vec<(i32, i64)> {
     poll_until(consumer, |_, read| read.len() >= records).await
 }
 
@@ -90,7 +90,7 @@ fn events(broker: &FakeBroker) -> Vec<String> {
     broker.state().group.events.clone()
 }
 
-fn committed(broker: &FakeBroker, index: i32) -> Option<i64> {
+pub(crate) fn committed(broker: &FakeBroker, index: i32) -> Option<i64> {
     broker.state().group.committed.get(&index).copied()
 }
 

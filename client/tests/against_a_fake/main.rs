@@ -4,8 +4,10 @@
 
 mod admin;
 mod allocations;
+mod async_consumers;
 mod async_producers;
 mod committed_reads;
+mod concurrent_processing;
 mod connecting;
 mod consuming;
 mod coordinator;

@@ -120,8 +120,13 @@ async fn trigger_new_partition_added_to_topic() {
 async fn trigger_consumer_session_timeout() {
     let fixture = Fixture::start_where_members_die();
     let topic = fixture.create("orders", 6);
-    let mut readers = consumers(&fixture, 2).await;
-    // Crash without leaving the group.
+    // With an id of its own, a dropped member does not leave the group, as after a crash.
+    let crashing = fixture.config(GROUP).set("group.member.id", "crashing");
+    let mut readers = vec![
+        Reader::subscribed(&crashing, "orders").await,
+        fixture.member(GROUP, "orders").await,
+    ];
+    until(&mut readers, |it| shares(it, 6) == Some(vec![3, 3])).await;
     drop(readers.remove(0));
     until(&mut readers, |it| shares(it, 6) == Some(vec![6])).await;
     fixture.fill(topic, 0..6, 1);
