@@ -96,10 +96,8 @@ impl ShardState {
             let needed_in = call.leader_epoch.filter(|_| !needed.is_empty());
             log.completeness.needed_in.set(needed_in);
         }
-        // The caller is about to replace its log by this one, which must first take what it lacks.
-        if call.phase == Phase::Waiting && self.replicas.led(id).is_some() && has_unknown_gaps(&log)
-        {
-            self.backfills.search(&log);
+        if call.phase == Phase::Waiting && self.replicas.led(id).is_some() {
+            self.backfills.search_before_copy(&log);
         }
         let (backfill, has_unknown_gaps) = (self.backfills.get(id), has_unknown_gaps(&log));
         ReplicaState {

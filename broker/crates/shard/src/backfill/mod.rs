@@ -102,9 +102,12 @@ impl Backfills {
         }
     }
 
-    /// Has all gaps of a log compared now, rather than when the scrub finds them.
-    fn search(&self, log: &Rc<PartitionLog>) {
-        if let Some(backfill) = self.begin(log) {
+    /// Has a leader's gaps compared now, rather than when the scrub finds them. A follower is about
+    /// to replace its log by this one, which must first take what it lacks.
+    pub(super) fn search_before_copy(&self, log: &Rc<PartitionLog>) {
+        if calls::has_unknown_gaps(log)
+            && let Some(backfill) = self.begin(log)
+        {
             let provenance = &log.completeness.provenance;
             if provenance.get() != Provenance::Marked {
                 provenance.set(Provenance::RepairedWithoutMark);

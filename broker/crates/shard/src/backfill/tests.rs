@@ -83,7 +83,8 @@ fn a_list_of_lost_offsets_does_not_replace_a_search() {
     with_hole(Provenance::Marked, async |backfills, log| {
         backfills.opened(log, true);
         assert!(has_unknown_gaps(log));
-        backfills.search(log);
+        backfills.search_before_copy(log);
+        assert!(!backfills.is_settled(log.id()), "no follower is copied yet");
         assert!(!has_unknown_gaps(log));
         assert!(has_hole(&backfills.get(log.id()).unwrap().wanted()));
         assert_eq!(log.completeness.provenance.get(), Provenance::Marked);

@@ -123,6 +123,9 @@ impl ShardState {
         if call.is_check && (log.is_corrupt() || self.replicas.damaged().contains(call.partition)) {
             return Err("this replica is corrupt too, so it cannot serve a repair".to_owned());
         }
+        if call.is_check && self.replicas.led(call.partition).is_some() {
+            self.backfills.search_before_copy(&log);
+        }
         if call.is_check && !self.backfills.is_settled(call.partition) {
             return Err("this replica lacks records, so it cannot replace another".to_owned());
         }
