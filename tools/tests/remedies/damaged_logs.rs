@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use super::site::*;
 
@@ -172,6 +173,12 @@ fn an_unclean_election_past_a_damaged_replica_keeps_its_records_in_quarantine() 
     assert_eq!(site.empty_quarantine(3, "middle"), Vec::from_iter(0..70));
 }
 
+fn intact_records(site: &Site, topic: &str) -> Vec<u32> {
+    let segments = with_extension(&site.folder(3, topic), "log");
+    let bytes = Vec::from_iter(segments.iter().flat_map(|it| fs::read(it).unwrap()));
+    numbers_in(&String::from_utf8_lossy(&bytes))
+}
+
 #[test]
 fn repairing_the_only_replica_gives_up_only_what_is_unreadable() {
     let (mut site, topics) = (Site::start(""), "batch oldest middle last");
@@ -180,12 +187,66 @@ fn repairing_the_only_replica_gives_up_only_what_is_unreadable() {
     site.stop(&[3]);
     let left = Vec::from_iter(topics.split(' ').map(|topic| {
         damage(&site, topic);
-        let segments = with_extension(&site.folder(3, topic), "log");
-        let bytes = Vec::from_iter(segments.iter().flat_map(|it| fs::read(it).unwrap()));
-        (topic, numbers_in(&String::from_utf8_lossy(&bytes)))
+        (topic, intact_records(&site, topic))
     }));
     verify_and_repair(&site, 3);
     site.cluster.run(&[3]);
+    for (topic, numbers) in left {
+        assert_eq!(site.read(topic), numbers, "{topic}");
+    }
+}
+
+/// Follows "Unreadable files" in the manual. Only a faulty device fails a read, so the second sector
+/// already has the zeros that `dd` would put in its place.
+fn copy_around_a_bad_sector(site: &Site, file: &Path) {
+    let mut bytes = fs::read(file).unwrap();
+    bytes[4096..8192].fill(0);
+    fs::write(file, bytes).unwrap();
+    let manual = include_str!("../../../broker/docs/faults.md");
+    let (_, section) = manual.split_once("## Unreadable files").unwrap();
+    let (_, script) = section.split_once("```sh").unwrap();
+    let script = (script.split_once("```").unwrap().0)
+        .replace("bs=512", "bs=4096")
+        .replace("FILE", file.to_str().unwrap());
+    let mut shell = Command::new("sh");
+    shell.current_dir(site.cluster.root_dir());
+    let output = shell.args(["-ec", &script]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+/// Scenario: the other replica of `orders` is away, and the operator does not wait for it.
+#[test]
+fn repairing_a_bad_sector_or_what_a_running_broker_cannot_gives_up_only_the_damage() {
+    let mut site = Site::start("");
+    site.create("orders", &[3, 2], "--config=min.insync.replicas=1");
+    site.create("single sector", &[3], "");
+    site.produce("orders single sector", 0..70);
+    site.stop(&[2]);
+    site.until_in_sync("orders", 1);
+    site.stop(&[3]);
+    let second_segment = |topic| with_extension(&site.folder(3, topic), "log").remove(1);
+    corrupt(&second_segment("orders"));
+    corrupt(&second_segment("single"));
+    copy_around_a_bad_sector(&site, &second_segment("sector"));
+    let left = ["single", "sector"].map(|it| (it, intact_records(&site, it)));
+    site.run(&format!(
+        "log repair {} --partition sector-0 --accept --apply",
+        site.cluster.data_dir(3).display()
+    ));
+
+    site.cluster
+        .spawn(3, &["--set", "log.scrub.interval.ms=200"]);
+    site.cluster.wait_for(&[3]);
+    let advice =
+        ["orders", "single"].map(|it| site.until_logged(3, &format!("--partition {it}-0")));
+    site.stop(&[3]);
+    for line in advice {
+        assert!(line.contains("the corruption is not repaired"), "{line}");
+        site.run(&command_in(&line, "log repair"));
+    }
+    site.cluster.run(&[2]);
+    site.cluster.run(&[3]);
+    site.assert_all_hold("orders", &[3, 2], 0..70);
     for (topic, numbers) in left {
         assert_eq!(site.read(topic), numbers, "{topic}");
     }

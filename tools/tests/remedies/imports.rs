@@ -3,13 +3,26 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
+use super::damaged_logs::with_extension;
 use super::site::*;
+
+/// Does what a broker advises if it finds damage while it looks for Kafka's transactions. It looks
+/// only after an upgrade from a version without transactions, so the message itself is not awaited.
+fn repair_an_imported_log(site: &mut Site, topic: &str) {
+    site.assign(topic, &ALL);
+    site.stop(&[1]);
+    corrupt(&with_extension(&site.folder(1, topic), "log")[0]);
+    let repair = format!("log repair {}", site.cluster.data_dir(1).display());
+    site.until_printed(&repair, "--apply does it");
+    site.run(&format!("{repair} --apply"));
+    site.cluster.run(&[1]);
+}
 
 #[test]
 fn clearing_the_way_for_an_import_loses_no_record() {
     let mut site = Site::plan(&[1], "");
     site.cluster.run(&[1]);
-    site.run("topic create orders -p 1");
+    site.create("orders", &[1], "");
     site.produce("orders", 0..30);
     site.stop(&[1]);
     let import = site.cluster.data_dir(1).join("import");
@@ -46,6 +59,7 @@ fn clearing_the_way_for_an_import_loses_no_record() {
 
     site.cluster.list(&ALL);
     site.cluster.run(&[2, 3]);
+    repair_an_imported_log(&mut site, "plain");
     site.assert_all_hold("orders", &ALL, 0..40);
     site.assert_all_hold("plain", &ALL, 0..30);
     site.assert_reads("partial", 0..30);

@@ -139,24 +139,48 @@ fn moving_another_brokers_transactions_away_loses_nothing() {
     commit_and_find(&site, &begin(&site, "any", 10), 11);
 }
 
-/// The repair cuts the last segment to nothing, and then writes a marker into it.
+/// Cuts broker 3's last segment to nothing, and returns what the repair prints.
+fn repair_without_last_segment(site: &Site) -> String {
+    let last = with_extension(&site.folder(3, "orders"), "log")
+        .pop()
+        .unwrap();
+    fs::write(&last, &fs::read(&last).unwrap()[..30]).unwrap();
+    site.run(&format!(
+        "log repair {} --partition orders-0 --accept --apply",
+        site.cluster.data_dir(3).display()
+    ))
+}
+
+/// The repair writes a marker into a segment that it has emptied. The second time, nothing on its
+/// broker knows the outcome, and it aborts a committed transaction.
 #[test]
-fn a_repair_ends_a_transaction_in_a_segment_that_it_has_emptied() {
+fn a_repair_that_ends_a_transaction_loses_nothing_even_if_it_guesses_wrong() {
     let mut site = Site::start("");
     site.create("orders", &ALL, "");
     let producer = begin(&site, "any", 0);
     site.produce("orders", 1..30);
     commit_and_find(&site, &producer, 30);
     site.stop(&[3]);
-    let last = with_extension(&site.folder(3, "orders"), "log")
-        .pop()
-        .unwrap();
-    fs::write(&last, &fs::read(&last).unwrap()[..30]).unwrap();
-    let dir = site.cluster.data_dir(3);
-    site.run(&format!(
-        "log repair {} --partition orders-0 --accept --apply",
-        dir.display()
-    ));
+    repair_without_last_segment(&site);
     site.cluster.run(&[3]);
     site.assert_all_hold("orders", &ALL, 0..30);
+
+    site.repeat(&format!(
+        "topic reassign {STATE} --replicas 1,2 --yes --watch"
+    ));
+    // The checkpoint tells a commit from an abort only while the transaction index is intact.
+    site.runtime
+        .block_on(begin(&site, "aborted", 100).abort())
+        .unwrap();
+    let producer = begin(&site, "elsewhere", 30);
+    site.produce("orders", 31..60);
+    commit_and_find(&site, &producer, 60);
+    site.stop(&[3]);
+    for index in with_extension(&site.folder(3, "orders"), "txnindex") {
+        fs::remove_file(index).unwrap();
+    }
+    let printed = repair_without_last_segment(&site);
+    assert!(printed.contains("whose decision is not in"), "{printed}");
+    site.cluster.run(&[3]);
+    site.assert_all_hold("orders", &ALL, 0..60);
 }
