@@ -1,8 +1,7 @@
 //! The remedies for lost or conflicting metadata.
 
+use std::collections::BTreeSet;
 use std::fs;
-
-use corelog_harness::Cluster;
 
 use super::site::*;
 
@@ -86,6 +85,61 @@ fn a_node_that_a_recovery_left_out_joins_with_its_later_records() {
     assert_eq!(site.empty_quarantine(3, "later"), Vec::from_iter(0..230));
 }
 
+/// The latest Raft term in the directory of a node that is down.
+fn term_of(site: &Site, id: i32) -> u64 {
+    let plan = on_directory(site, "cluster recover --dry-run --format=json", id);
+    word_after(&plan, "\"term\": ").parse().unwrap()
+}
+
+/// Scenario: brokers 2 and 3 commit changes while broker 1 is down. Broker 2's disk is then rolled
+/// back, and it forms a quorum with broker 1 while broker 3 is away.
+#[test]
+fn a_node_whose_committed_metadata_the_quorum_has_lost_joins_with_its_later_records() {
+    let mut site = filled();
+    let (dir, backup) = (site.cluster.data_dir(2), site.aside("backup"));
+    site.stop(&[2]);
+    copy_folder(&dir, &backup);
+    site.cluster.run(&[2]);
+    site.until_in_sync("orders", 3);
+    site.kill(&[1]);
+    site.produce("orders single", 30..40);
+    site.create("later", &[3], "");
+    site.produce("later", 0..30);
+    site.kill(&[2, 3]);
+    copy_folder(&backup, &dir);
+    // Broker 3 checks only the history of a controller with a later term. Each start adds a term.
+    while term_of(&site, 1) < term_of(&site, 3) {
+        site.cluster.run(&[1, 2]);
+        site.kill(&[1, 2]);
+    }
+    site.cluster.run(&[1, 2]);
+    site.cluster.spawn(3, &[]);
+    let advice = site.until_logged(3, "To give up those changes");
+    site.kill(&[3]);
+    on_directory(&site, &command_in(&advice, "cluster recover"), 3);
+    site.cluster.run(&[3]);
+    site.assert_reads("single", 0..40);
+    site.create("later", &[1], "");
+    assert_eq!(site.empty_quarantine(3, "later"), Vec::from_iter(0..30));
+
+    // The later records are in quarantine if another replica was elected before broker 3 returned.
+    site.assign("orders", &[3, 2, 1]);
+    let mut kept = BTreeSet::from_iter(site.read("orders"));
+    for folder in files_in(&site.cluster.data_dir(3).join("quarantine")) {
+        if folder
+            .file_name()
+            .unwrap()
+            .to_str()
+            .unwrap()
+            .starts_with("orders")
+        {
+            let dump = format!("log dump --records {}", folder.display());
+            kept.extend(numbers_in(&site.output(&dump).1));
+        }
+    }
+    assert_eq!(kept, BTreeSet::from_iter(0..40));
+}
+
 #[test]
 fn a_directory_with_another_nodes_metadata_joins_with_its_partitions() {
     let mut site = filled();
@@ -157,16 +211,23 @@ fn a_node_with_another_clusters_directory_joins_with_an_empty_one() {
     site.create("orders", &[3, 2, 1], "");
     site.produce("orders", 0..30);
     site.stop(&[3]);
-    let mut other = Cluster::plan(&[3], "");
-    other.run(&[3]);
-    other.stop(3);
-    copy_folder(&other.data_dir(3), &site.cluster.data_dir(3));
+    let mut other = Site::plan(&[3], "");
+    other.cluster.run(&[3]);
+    other.create("foreign", &[3], "");
+    other.produce("foreign", 100..130);
+    other.stop(&[3]);
+    copy_folder(&other.cluster.data_dir(3), &site.cluster.data_dir(3));
     site.cluster.spawn(3, &[]);
-    site.until_logged(3, "with an empty data directory");
+    site.until_logged(3, "an empty data directory, and keep the old directory");
     site.kill(&[3]);
-    site.cluster.wipe(3);
+    fs::rename(site.cluster.data_dir(3), site.aside("old")).unwrap();
     site.cluster.run(&[3]);
     site.assert_all_hold("orders", &[3, 2, 1], 0..30);
+    let dump = format!(
+        "log dump --records {}",
+        site.aside("old/data/foreign-0").display()
+    );
+    assert_eq!(numbers_in(&site.run(&dump)), Vec::from_iter(100..130));
 }
 
 #[test]
