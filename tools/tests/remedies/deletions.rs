@@ -89,7 +89,8 @@ fn cancelling_a_move_keeps_what_only_the_new_replica_has() {
     site.assert_reads("orders", 0..30);
 }
 
-/// Kafka applies the broker's delay to every deleted topic.
+/// Kafka applies the broker's delay to every deleted topic. The operator then puts the directory
+/// back, and creates the topic again.
 #[test]
 fn a_broker_that_missed_a_deletion_keeps_the_records_for_the_brokers_delay() {
     let mut site = Site::start("log.segment.delete.delay.ms = '2h'");
@@ -107,5 +108,16 @@ fn a_broker_that_missed_a_deletion_keeps_the_records_for_the_brokers_delay() {
     let expiry = kept.extension().unwrap().to_str().unwrap().parse().unwrap();
     assert!(UNIX_EPOCH + Duration::from_secs(expiry) >= started + Duration::from_secs(7200));
     let dump = site.run(&format!("log dump --records {}", kept.display()));
+    assert_eq!(numbers_in(&dump), Vec::from_iter(0..30));
+
+    let (folder, aside) = (site.folder(3, "orders"), site.aside("orders-0"));
+    fs::rename(kept.join("orders-0"), &folder).unwrap();
+    // It may give up waiting for broker 3.
+    site.output("topic create orders -p 1 --replication-factor 3");
+    site.until_logged(3, "data/orders-0 back, move it out of the data directory");
+    fs::rename(folder, &aside).unwrap();
+    site.produce("orders", 100..105);
+    site.assert_all_hold("orders", &[3, 2, 1], 100..105);
+    let dump = site.run(&format!("log dump --records {}", aside.display()));
     assert_eq!(numbers_in(&dump), Vec::from_iter(0..30));
 }

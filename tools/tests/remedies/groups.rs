@@ -71,6 +71,17 @@ fn deleting_groups_and_offsets_spares_the_records_and_the_other_offsets() {
 
 /// Counts the records of `app-in` in `store`, until the result is `count`.
 fn count(site: &Site, application: &str, store: &str, count: u32) -> Result<(), String> {
+    let streams = count_and_go_on(site, application, store, count)?;
+    let closed = streams.close_and_leave(Duration::from_secs(60));
+    site.runtime.block_on(closed).map_err(|it| it.to_string())
+}
+
+fn count_and_go_on(
+    site: &Site,
+    application: &str,
+    store: &str,
+    count: u32,
+) -> Result<Streams, String> {
     let (builder, key) = (StreamsBuilder::new(), format!("{application}/{store}"));
     let result = format!(r#""key":"{key}","value":"{count}""#);
     let input = builder.stream::<(), String>("app-in", Text);
@@ -81,13 +92,13 @@ fn count(site: &Site, application: &str, store: &str, count: u32) -> Result<(), 
         .set("application.id", application)
         .set("num.stream.threads", 1)
         .set("state.dir", site.aside("state").to_str().unwrap());
-    let ended: Result<(), StreamsError> = site.runtime.block_on(async {
+    let running: Result<Streams, StreamsError> = site.runtime.block_on(async {
         let streams = Streams::start(builder.build().unwrap(), &config).await?;
         let read = "consume app-out -e --format json --isolation-level read_committed";
         corelog_harness::eventually(&result, async || site.run(read).contains(&result)).await;
-        streams.close_and_leave(Duration::from_secs(60)).await
+        Ok(streams)
     });
-    ended.map_err(|it| it.to_string())
+    running.map_err(|it| it.to_string())
 }
 
 #[test]
@@ -109,8 +120,19 @@ fn resetting_an_application_spares_its_input_its_output_and_other_applications()
     let output = site.run("consume app-out -e -q");
     site.run(&command_in(&advice, "streams reset"));
     assert_eq!(site.run("consume app-out -e -q"), output);
-    count(&site, "app", "third", 15).unwrap();
     assert!(topics_at(&site, "app-eu", 10).contains(&"app-in".to_owned()));
     count(&site, "app-eu", "first", 15).unwrap();
+
+    let running = count_and_go_on(&site, "app", "third", 15).unwrap();
+    let output = site.run("consume app-out -e -q");
+    let (_, advice) = site.output("streams reset app");
+    assert!(advice.contains("give --force if it was killed"), "{advice}");
+    // To the brokers, this is a kill.
+    drop(running);
+    site.repeat("streams reset app --force");
+    assert_eq!(site.run("consume app-out -e -q"), output);
+    let topics = site.run("topic list");
+    assert!(topics.contains("app-eu-first-changelog"), "{topics}");
+    assert!(topics_at(&site, "app-eu", 15).contains(&"app-in".to_owned()));
     site.assert_reads("app-in", 0..15);
 }

@@ -32,10 +32,32 @@ fn gone_back() -> (Store, Site) {
         &format!("remote list {} --topic unknown", store.url()),
         "current",
     );
-    site.kill(&ALL);
-    dirs.iter()
-        .for_each(|it| copy_folder(&it.with_extension("backup"), it));
+    go_back(&mut site);
     (store, site)
+}
+
+fn go_back(site: &mut Site) {
+    site.kill(&ALL);
+    for dir in ALL.map(|it| site.cluster.data_dir(it)) {
+        copy_folder(&dir.with_extension("backup"), &dir);
+    }
+}
+
+/// Follows the advice to fork, and leaves the brokers running on the copy of the bucket.
+fn fork(store: &Store, site: &mut Site) {
+    site.cluster.run(&ALL);
+    site.until_reported("To fork");
+    site.stop(&ALL);
+    let bucket = site.aside("bucket");
+    copy_folder(&store.path(""), &bucket);
+    let url = format!("remote.log.storage.url=file://{}", bucket.display());
+    for id in ALL {
+        site.cluster.spawn(id, &["--set", &url]);
+    }
+    site.cluster.wait_for(&ALL);
+    site.run(&command_in(&site.until_reported("To fork"), "config set"));
+    upload(site, "orders", 80..85);
+    site.assert_reads("orders", 0..85);
 }
 
 fn save(store: &Store, site: &Site, advice: &str, topic: &str) {
@@ -43,9 +65,12 @@ fn save(store: &Store, site: &Site, advice: &str, topic: &str) {
     site.run(&restore.replace("TOPIC", topic).replace("URL", &store.url()));
 }
 
+/// A fork comes first, and must leave all later records in the original bucket.
 #[test]
 fn a_takeover_and_the_deletion_of_an_unknown_log_follow_the_saving_of_their_records() {
     let (store, mut site) = gone_back();
+    fork(&store, &mut site);
+    go_back(&mut site);
     site.cluster.run(&ALL);
     let advice = site.until_reported("To take over");
     save(&store, &site, &advice, "orders");
