@@ -24,7 +24,7 @@ impl RebalanceListener for Announce {
         partitions: &'a [TopicPartition],
     ) -> Listening<'a> {
         eprintln!("mine now: {}", list(partitions));
-        Box::pin(std::future::ready(()))
+        Box::pin(ready(()))
     }
 
     fn revoked<'a>(
@@ -33,12 +33,12 @@ impl RebalanceListener for Announce {
         partitions: &'a [TopicPartition],
     ) -> Listening<'a> {
         eprintln!("given up: {}", list(partitions));
-        Box::pin(std::future::ready(()))
+        Box::pin(ready(()))
     }
 
     fn lost<'a>(&'a mut self, partitions: &'a [TopicPartition]) -> Listening<'a> {
         eprintln!("lost: {}", list(partitions));
-        Box::pin(std::future::ready(()))
+        Box::pin(ready(()))
     }
 }
 

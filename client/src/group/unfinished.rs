@@ -1,6 +1,7 @@
 //! The records that `poll` has returned and the application has not finished. No commit passes the
 //! first of them.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::Arc;
@@ -80,6 +81,8 @@ struct Record {
     leader_epoch: Option<LeaderEpoch>,
     /// The partition's total before this record.
     before: Amount,
+    /// A seek or a truncation can return an offset again before it is finished.
+    deliveries: u32,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -112,7 +115,19 @@ impl Unfinished {
         }
     }
 
-    pub(super) fn finish(&mut self, partition: &TopicPartition, offset: Offset) {
+    /// Finishes the offset once all its deliveries are finished.
+    pub(super) fn finish_delivery(&mut self, partition: &TopicPartition, offset: Offset) {
+        if let Some(polled) = self.partitions.get_mut(partition)
+            && let Entry::Occupied(mut record) = polled.unfinished.entry(offset)
+        {
+            record.get_mut().deliveries -= 1;
+            if record.get().deliveries == 0 {
+                record.remove();
+            }
+        }
+    }
+
+    fn finish(&mut self, partition: &TopicPartition, offset: Offset) {
         if let Some(polled) = self.partitions.get_mut(partition) {
             polled.unfinished.remove(&offset);
         }
@@ -158,15 +173,37 @@ impl Unfinished {
 
 impl Polled {
     fn add(&mut self, offset: Offset, leader_epoch: Option<LeaderEpoch>, bytes: u64) {
-        let before = self.total;
-        self.unfinished.insert(
-            offset,
-            Record {
-                leader_epoch,
-                before,
-            },
-        );
+        let record = self.unfinished.entry(offset).or_insert(Record {
+            leader_epoch,
+            before: self.total,
+            deliveries: 0,
+        });
+        record.deliveries = record.deliveries.saturating_add(1);
         self.total.records += 1;
         self.total.bytes += bytes;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use corelog_protocol::PartitionIndex;
+
+    use super::*;
+
+    /// Scenario: a truncation puts another record at offset 7 while the old one is being handled.
+    #[test]
+    fn an_offset_that_came_twice_is_unfinished_until_both_are_handled() {
+        let (partition, offset) = (
+            TopicPartition::new("t", PartitionIndex::ZERO),
+            Offset::new(7),
+        );
+        let mut unfinished = Unfinished::default();
+        let polled = unfinished.partitions.entry(partition.clone()).or_default();
+        polled.add(offset, None, 1);
+        polled.add(offset, None, 1);
+        unfinished.finish_delivery(&partition, offset);
+        assert_eq!(unfinished.first(&partition), Some(offset.into()));
+        unfinished.finish_delivery(&partition, offset);
+        assert_eq!(unfinished.first(&partition), None);
     }
 }

@@ -277,7 +277,7 @@ impl Producer {
     /// overtaken by a later batch; `max.in.flight.requests.per.connection=1` prevents the latter.
     ///
     /// A task may pipeline its calls, as under `buffered` or `try_join_all`. Their order is that in
-    /// which it first polls them. A call that the task has stopped polling holds up no later one.
+    /// which it first polls them. A call that the task has stopped polling is passed after 20 ms.
     /// Calls of different tasks that overlap have no order.
     ///
     /// Cancel safe: a cancelled call has not appended the record.

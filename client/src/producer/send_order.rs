@@ -46,7 +46,13 @@ struct Place {
 struct Call {
     waker: Waker,
     polls: u64,
+    /// The first later call that has found this one not polled. The calls in between keep waiting,
+    /// because they will be polled together with this one.
+    passed_by: u64,
 }
+
+/// The value of `passed_by` for a call that is polled.
+const NOT_PASSED: u64 = u64::MAX;
 
 /// Leaves the queue when dropped.
 struct Queued<'a> {
@@ -62,9 +68,16 @@ impl SendOrder {
     }
 
     fn has_queue(&self, queue: u64) -> bool {
+        let number = NOT_PASSED - 1;
+        self.first_before(Place { queue, number }).is_some()
+    }
+
+    /// The first call that one at `place` waits for, and how often it was polled.
+    fn first_before(&self, place: Place) -> Option<(Place, u64)> {
         let calls = self.calls();
-        let mut from_first = calls.queued.range(Place { queue, number: 0 }..);
-        from_first.next().is_some_and(|(it, _)| it.queue == queue)
+        let mut earlier = calls.queued.range(Place { number: 0, ..place }..place);
+        let first = earlier.find(|(_, call)| place.number < call.passed_by);
+        first.map(|(place, call)| (*place, call.polls))
     }
 
     /// Runs `append` when this task's earlier calls for `topic` have ended.
@@ -92,7 +105,14 @@ impl SendOrder {
         calls.next_number += 1;
         let number = calls.next_number;
         let (place, waker) = (Place { queue, number }, Waker::noop().clone());
-        calls.queued.insert(place, Call { waker, polls: 0 });
+        calls.queued.insert(
+            place,
+            Call {
+                waker,
+                polls: 0,
+                passed_by: NOT_PASSED,
+            },
+        );
         self.count.store(calls.queued.len(), Ordering::Relaxed);
         Queued { order: self, place }
     }
@@ -106,43 +126,32 @@ impl Queued<'_> {
     fn record_poll(&self, waker: &Waker) {
         if let Some(call) = self.order.calls().queued.get_mut(&self.place) {
             call.polls += 1;
+            call.passed_by = NOT_PASSED;
             call.waker.clone_from(waker);
         }
     }
 
     async fn turn(&self) {
-        // The calls before this place are not polled.
-        let mut from = Place {
-            number: 0,
-            ..self.place
-        };
-        while self.first_from(from).is_some() {
-            let is_first = poll_fn(|_| match self.first_from(from) {
-                Some(_) => Poll::Pending,
-                None => Poll::Ready(()),
-            });
+        let first = || self.order.first_before(self.place);
+        while first().is_some() {
+            let is_first = poll_fn(|_| first().map_or(Poll::Ready(()), |_| Poll::Pending));
             if tokio::time::timeout(CHECK_INTERVAL, is_first).await.is_ok() {
                 return;
             }
-            while let Some((first, polls)) = self.first_from(from) {
-                self.wake(first);
+            while let Some((place, polls)) = first() {
+                self.wake(place);
                 // Combinators poll their futures in a fixed order, or in the order of waking.
                 // `select!` polls in a random order, so the first yield may end too early.
                 yield_now().await;
                 yield_now().await;
-                if self.first_from(from) != Some((first, polls)) {
-                    break;
+                match self.order.calls().queued.get_mut(&place) {
+                    Some(call) if call.polls == polls => {
+                        call.passed_by = call.passed_by.min(self.place.number);
+                    }
+                    _ => break,
                 }
-                from.number = first.number + 1;
             }
         }
-    }
-
-    /// The first call from this place on that is earlier than this one, and how often it was polled.
-    fn first_from(&self, from: Place) -> Option<(Place, u64)> {
-        let calls = self.order.calls();
-        let first = calls.queued.range(from..self.place).next();
-        first.map(|(place, call)| (*place, call.polls))
     }
 
     fn wake(&self, place: Place) {

@@ -39,7 +39,8 @@ use crate::{
 ///
 /// While an instance is away, its tasks wait for the broker's `group.consumer.session.timeout.ms`
 /// (45 s), unless it ended with [`close_and_leave`](Self::close_and_leave). They then go to their
-/// [standbys](crate#standbys-and-warm-up), or are restored before they run.
+/// [standbys](crate#standbys-and-warm-up), or are restored before they run. A worker that is blocked
+/// keeps its tasks for at least five minutes.
 ///
 /// When a source gets more partitions, a sub-topology without stores reads them from their beginning,
 /// with new tasks, for which stream time downstream waits; repartition topics keep their size. An

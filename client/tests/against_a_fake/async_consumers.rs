@@ -48,9 +48,11 @@ fn a_member_whose_poll_is_blocked_for_good_leaves() {
     let mut polling = pin!(consumer.poll(Duration::MAX));
     own.block_on(async {
         broker.change(|state| state.group.events.clear());
+        let heard = broker.state().group.heartbeats;
         tokio::select! {
+            biased;
             polled = &mut polling => panic!("{polled:?}"),
-            () = broker.until(|state| state.group.heartbeats > 2) => {}
+            () = broker.until(|state| state.group.heartbeats > heard + 2) => {}
         }
     });
     let left = "leaves with -1".to_owned();

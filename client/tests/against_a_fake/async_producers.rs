@@ -66,12 +66,14 @@ async fn a_send_that_is_no_longer_polled_holds_up_no_later_one() {
     let record = ProducerRecord::to("orders").value("in a hurry");
     assert!(producer.try_send(&record).is_none());
     send("fourth").await.unwrap().await.unwrap();
+    let fifth = producer.try_send(&ProducerRecord::to("orders").value("fifth"));
+    fifth.expect("they have been passed").await.unwrap();
     for delivery in [first, second.await.unwrap(), third.await.unwrap()] {
         delivery.await.unwrap();
     }
     assert_eq!(
         broker.values("orders", 0)[1..],
-        ["fourth", "second", "third"]
+        ["fourth", "fifth", "second", "third"]
     );
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use corelog_client::{
     Concurrency, ConsumerRecord, ErrorCode, GroupConsumer, Offset, Producer, ProducerRecord,
-    RunError,
+    RunError, SeekTo,
 };
 use tokio::sync::watch;
 
@@ -92,6 +92,34 @@ async fn only_the_records_before_the_first_unmarked_one_are_committed() {
     progress.mark_done(&records[5]);
     consumer.close().await.unwrap();
     assert_eq!(committed(&broker, 0), Some(7));
+}
+
+#[tokio::test]
+async fn a_run_begins_at_a_seek_that_lies_before_the_unmarked_records() {
+    let (_broker, mut consumer) = member_with(*b"abc").await;
+    let progress = consumer.progress();
+    let records = consumer.poll(LONG).await.unwrap();
+    progress.mark_done(&records[0]);
+    consumer
+        .seek(&partition(0), SeekTo::Offset(Offset::ZERO))
+        .await
+        .unwrap();
+    let handlers = Handlers::default();
+    handlers.end(&[0, 1, 2]);
+    let stop = async {
+        drop(
+            handlers
+                .started
+                .subscribe()
+                .wait_for(|it| it.contains(&2))
+                .await,
+        )
+    };
+    let run = consumer.run_until(stop, Concurrency::in_partition_order(1), |it| {
+        handlers.handle(it)
+    });
+    run.await.unwrap();
+    assert_eq!(*handlers.ended.borrow(), [0, 1, 2]);
 }
 
 #[tokio::test]

@@ -58,7 +58,7 @@ pub(super) fn config(servers: &str, state_dir: &Path) -> ClientConfig {
         .set("max.task.idle.ms", 3_600_000)
 }
 
-/// The next punctuation of any instance removes this file, and blocks its worker past the session.
+/// The next punctuation of any instance removes this file, and blocks its worker for a while.
 pub(super) fn block_request(state_dir: &Path) -> PathBuf {
     state_dir.with_file_name("block")
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use corelog_client::{PartitionIndex, Producer, ProducerRecord};
+use corelog_client::{Admin, PartitionIndex, Producer, ProducerRecord};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use serde::Serialize;
@@ -34,7 +34,7 @@ pub(super) enum InstanceFault {
     /// Both are killed when a changelog has committed records behind another's open transaction
     /// (KAFKA-10167).
     KillBehindTransaction,
-    /// A worker blocks past its session while the input pauses, and then commits a punctuation.
+    /// A worker blocks and is removed from its group while the input pauses, and then commits a punctuation.
     Block,
     /// Paused past its session, then resumed.
     Zombie,
@@ -145,7 +145,10 @@ impl<'a> Churn<'a> {
                 sleep(MOMENT).await;
                 std::fs::write(block_request(&instance.state_dir), "")
                     .context("cannot block a worker")?;
-                sleep(ABSENCE).await;
+                sleep(MOMENT).await;
+                let removed = remove_members(self.cluster.servers()).await;
+                removed.context("cannot remove the workers from their group")?;
+                sleep(ABSENCE.saturating_sub(MOMENT)).await;
             }
             InstanceFault::Zombie => {
                 instance.signal(libc::SIGSTOP)?;
@@ -187,4 +190,17 @@ async fn open_transaction(servers: &str, partitions: i32) -> Result<Producer> {
     }
     producer.flush().await?;
     Ok(producer)
+}
+
+/// A blocked worker goes on sending heartbeats. The others join again, and take its tasks.
+async fn remove_members(servers: &str) -> Result<()> {
+    let admin = Admin::new(&client_config(servers)).await?;
+    for group in admin.describe_groups(&[APPLICATION_ID]).await {
+        for member in group?.members {
+            admin
+                .remove_group_member(APPLICATION_ID, &member.member_id)
+                .await?;
+        }
+    }
+    Ok(())
 }

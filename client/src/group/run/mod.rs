@@ -246,7 +246,9 @@ impl<'a> Run<'a> {
         }
         self.queue.finish(&started);
         let partition = &started.partition;
-        self.shared.unfinished().finish(partition, started.offset);
+        self.shared
+            .unfinished()
+            .finish_delivery(partition, started.offset);
         if self.paused.contains(partition) && !self.exceeds_share(partition, 2) {
             self.paused.remove(partition);
             drop(self.consumer.resume(partition));
@@ -292,13 +294,16 @@ impl<'a> Run<'a> {
     fn rewind(&mut self) {
         self.queue.clear();
         let mut unfinished = self.shared.unfinished();
-        // Both calls fail only for a partition that is no longer assigned.
+        let positions = &self.shared.positions;
+        // The calls fail only for a partition that is no longer assigned.
         for (partition, offset) in unfinished.take_first_offsets() {
-            drop(
-                self.shared
-                    .positions
-                    .seek(&partition, SeekTo::Offset(offset)),
-            );
+            // A seek or a truncation may have gone back further.
+            if positions
+                .position(&partition)
+                .is_ok_and(|it| it > Some(offset))
+            {
+                drop(positions.seek(&partition, SeekTo::Offset(offset)));
+            }
         }
         for partition in self.paused.drain() {
             drop(self.consumer.resume(&partition));

@@ -14,7 +14,7 @@ const MAX_GROWTH: f64 = 8.0;
 const MIN_GROWTH: f64 = 2.0;
 /// The rest is for an estimate that is too low, and for the commit itself.
 const SHARE_OF_TIME_LEFT: f64 = 2.0 / 3.0;
-/// A worker sends no heartbeats meanwhile, and a session lasts 45 s by default.
+/// A worker answers no query meanwhile, and gives up no task.
 const MAX_SECONDS: f64 = 20.0;
 
 pub(super) struct FlushLimits {

@@ -229,7 +229,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Answers the queries that wait, and lets the clients fetch, send and heartbeat.
+    /// Answers the queries that wait, and lets the clients fetch and send.
     async fn yield_now(&mut self) {
         for _ in 0..self.queries.len() {
             if let Ok(query) = self.queries.try_recv() {

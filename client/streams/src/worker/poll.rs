@@ -43,11 +43,16 @@ impl Worker {
         }
         let mut bytes = 0;
         while bytes < POLL_BYTES
-            && let Some(batches) = self.consumer.poll_batches(Duration::MAX, 1).now_or_never()
+            && let Some(batches) = self.buffered_batch()
         {
             bytes += self.enqueue(batches?)?;
         }
         Ok(bytes > 0)
+    }
+
+    fn buffered_batch(&mut self) -> Option<Result<Vec<ConsumerBatch>, ConsumeError>> {
+        // The first poll may only have yielded, which the next one does not do again.
+        (0..2).find_map(|_| self.consumer.poll_batches(Duration::MAX, 1).now_or_never())
     }
 
     /// Returns their size.

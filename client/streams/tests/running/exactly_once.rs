@@ -160,7 +160,7 @@ async fn a_worker_that_was_put_out_survives_the_purge_of_its_input() {
         .filter(|_, value| value.is_empty())
         .to("out", Text);
     let topology = builder.build().unwrap();
-    // It fetches little ahead, and no refused commit tells it that it is out.
+    // It fetches little ahead, and commits nothing meanwhile.
     let config = cluster
         .config("a")
         .set("max.partition.fetch.bytes", 1024)
