@@ -100,11 +100,12 @@ impl ShardState {
             self.backfills.search_before_copy(&log);
         }
         let (backfill, has_unknown_gaps) = (self.backfills.get(id), has_unknown_gaps(&log));
+        let has_suspect_gaps = !log.completeness.suspect_gaps.borrow().is_empty();
         ReplicaState {
             phase: backfill
                 .as_ref()
                 .map_or(Phase::Settled, |it| it.phase.get()),
-            has_suspect_gaps: !log.completeness.suspect_gaps.borrow().is_empty(),
+            has_suspect_gaps,
             has_unknown_gaps,
             is_complete: !has_unknown_gaps && backfill.is_none_or(|it| it.wanted().is_empty()),
             lost,
