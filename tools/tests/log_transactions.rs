@@ -259,6 +259,22 @@ fn of_a_segment_that_is_lost_the_abort_markers_stay() {
 }
 
 #[test]
+fn the_transactions_whose_markers_are_lost_with_their_list_are_named() {
+    let named = "transactions of producer 7 from offset 2, of producer 8 from offset 3 to end with";
+    for has_list in [true, false] {
+        let (root, partition) = transactional_log();
+        fs::write(segment(&partition, 4), vec![0xee; 400]).unwrap();
+        if !has_list {
+            fs::remove_file(partition.join(LIST)).unwrap();
+        }
+        let plan = String::from_utf8(log(&["repair"], root.path()).stdout).unwrap();
+        assert_eq!(plan.contains(named), !has_list, "{plan}");
+        let done = repair_and_verify(root.path());
+        assert_eq!(done.contains(named), !has_list, "{done}");
+    }
+}
+
+#[test]
 fn a_torn_end_takes_the_entry_of_its_marker_along() {
     let (root, partition) = transactional_log();
     for extension in ["log", "index", "timeindex"] {

@@ -243,7 +243,7 @@ impl Repair<'_> {
             checkpoints.reset_manifest(id, &quarantine)?;
         }
         let mut follower = (has_transactions && (accept || !known.is_for_the_replay()))
-            .then(|| TransactionScanner::new(place, !accept));
+            .then(|| TransactionScanner::new(place, !accept, lost.clone()));
         let mut repaired = self.segments(
             &log.segments,
             &mut standing,
@@ -251,6 +251,12 @@ impl Repair<'_> {
             follower.as_mut(),
             &quarantine,
         )?;
+        // The gaps of an earlier repair are no news.
+        if (is_damaged || loss.is_some())
+            && let Some(what) = follower.as_ref().and_then(|it| it.describe_unended())
+        {
+            self.step(&self.folder.path.clone(), what);
+        }
         if let Some(follower) = follower.as_mut().filter(|_| accept) {
             let end = standing.next_offset;
             (repaired.endings, repaired.told) =

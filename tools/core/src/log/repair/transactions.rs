@@ -4,10 +4,11 @@
 //! become part of the producer's next transaction. For the same reason, a transaction whose marker
 //! may have been lost with the end of the log gets a new marker at the new end.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 
 use corelog_collections::InsertAll;
+use corelog_log::OffsetRanges;
 use corelog_log::inspect::{Aborted, PartitionPlace, Summary};
 use corelog_protocol::record::{EndMarker, patch_base_offset};
 use corelog_protocol::{LeaderEpoch, Offset, ProducerId, Timestamp, TransactionOutcome};
@@ -48,12 +49,17 @@ pub(super) struct TransactionScanner<'a> {
     last: Option<(LeaderEpoch, Timestamp)>,
     /// The times of each transactional producer's last batch and last marker.
     times: HashMap<ProducerId, (Timestamp, Option<Timestamp>)>,
+    /// The offsets that the repair gives up.
+    lost: OffsetRanges,
+    /// The first offset and producer of each transaction whose marker may have been among them.
+    unended: BTreeSet<(Offset, ProducerId)>,
 }
 
 impl<'a> TransactionScanner<'a> {
     pub(super) fn new(
         place: Option<&'a PartitionPlace>,
         ends_there: bool,
+        lost: OffsetRanges,
     ) -> TransactionScanner<'a> {
         TransactionScanner {
             place,
@@ -61,7 +67,24 @@ impl<'a> TransactionScanner<'a> {
             transactions: Transactions::default(),
             last: None,
             times: HashMap::new(),
+            lost,
+            unended: BTreeSet::new(),
         }
+    }
+
+    /// Describes the transactions that were open at lost offsets, and whose outcome is unknown.
+    pub(super) fn describe_unended(&self) -> Option<String> {
+        let each = self.unended.iter();
+        let each =
+            Vec::from_iter(each.map(|(first, id)| format!("of producer {id} from offset {first}")));
+        (!each.is_empty()).then(|| {
+            format!(
+                "leave the transactions {} to end with their producers' next markers, although their \
+                 own may be among the lost offsets: aborted records can become visible, and \
+                 committed ones hidden, unless another replica has all of this log",
+                each.join(", ")
+            )
+        })
     }
 
     /// The first offset of each producer's open transaction, after the segments scanned so far.
@@ -160,6 +183,11 @@ impl<'a> TransactionScanner<'a> {
     }
 
     fn observe(&mut self, check: &mut TxnIndexCheck, batch: &Batch) {
+        let gap = self.transactions.next_offset()..batch.base_offset();
+        if !gap.is_empty() && self.lost.first_within(gap).is_some() {
+            let open = self.transactions.open();
+            self.unended.extend(open.map(|(id, _, first)| (first, id)));
+        }
         let time = Timestamp::new(batch.header.max_timestamp.get());
         self.last = Some((batch.epoch().unwrap_or(LeaderEpoch::ZERO), time));
         let producer = ProducerId::from_sentinel(batch.header.producer_id.get());
@@ -197,6 +225,8 @@ impl<'a> TransactionScanner<'a> {
             let mut stream = BatchStream::new(0, bytes.len() as u64);
             let fed = stream.feed(&bytes, |batch| self.observe(check, batch));
             fed.expect("a marker is a batch");
+            (self.unended)
+                .retain(|&(first, id)| id != entry.producer_id || first < entry.first_offset);
             restored.push(Restored {
                 position,
                 offset: entry.last_offset,
