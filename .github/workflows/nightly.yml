@@ -31,7 +31,7 @@ jobs:
           sudo apt-get install --yes kcat lintian musl-tools nftables valgrind \
             gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user
           rustup toolchain install
-          rustup target add x86_64-unknown-linux-musl aarch64-unknown-linux-gnu
+          rustup target add x86_64-unknown-linux-musl aarch64-unknown-linux-gnu aarch64-apple-darwin x86_64-pc-windows-msvc
           micromamba create --yes --prefix "$RUNNER_TEMP/linters" --channel conda-forge actionlint cargo-deny
           sudo ln --symbolic "$RUNNER_TEMP"/linters/bin/{actionlint,cargo-deny} /usr/local/bin
       # The record is an artifact, because the builds would push it out of the cache.

@@ -21,15 +21,8 @@ mod log_repair;
 mod log_transactions;
 mod log_verify;
 mod mirror;
-#[expect(dead_code, reason = "the broker's tests use the rest")]
-#[path = "../../broker/tests/harness/prerequisites.rs"]
-mod prerequisites;
 mod records;
-mod remedies;
 mod remote;
-#[expect(dead_code, reason = "the broker's tests use the rest")]
-#[path = "../../broker/tests/harness/small_disk.rs"]
-mod small_disk;
 mod streams;
 mod transactions;
 mod transactions_fixture;

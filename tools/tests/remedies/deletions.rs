@@ -54,6 +54,7 @@ fn making_room_on_a_full_disk_removes_only_what_was_chosen() {
     site.repeat(&(command_in(&advice, "topic reassign") + " moved --replicas 1 --yes --watch"));
     site.repeat("topic delete large");
     assert!(holds_in_time(|| !is_full()));
+    site.until_logged(3, "this broker can lead again");
     site.until_described("limited", |it| it["log_start_offset"] == 19);
     site.until_described("expired", |it| it["log_start_offset"] == 50);
     site.assert_all_hold("trimmed limited", &[3, 2, 1], 19..50);

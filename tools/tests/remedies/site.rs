@@ -135,8 +135,14 @@ impl Site {
         }
         self.until_described(topics, |it| it["replicas"] == Value::from(replicas));
         self.until_in_sync(topics, replicas.len());
-        self.repeat(&format!("topic elect {topics}"));
-        self.until_described(topics, |it| it["leader"] == replicas[0]);
+        // A broker that is still demoted loses its leaderships again.
+        self.until_described(topics, |it| {
+            let leads = it["leader"] == replicas[0];
+            if !leads {
+                self.output(&format!("topic elect {topics}"));
+            }
+            leads
+        });
     }
 
     pub(super) fn config(&self) -> ClientConfig {
