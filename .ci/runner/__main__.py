@@ -88,7 +88,8 @@ def parse(script: str, arguments: list[str], table: Table) -> tuple[argparse.Nam
             parser.error(f"git cannot compare with {options.changed}: name a commit or a branch after --changed")
         suites = [it for it in suites if table.is_touched(it, paths)]
         if not suites:
-            parser.exit(0, f"Nothing is tested: no suite covers the {len(paths)} files changed since {options.changed}.\n")
+            hint = "" if paths else " On that branch itself, name another base, such as origin/main."
+            parser.exit(0, f"Nothing is tested: no suite covers the {len(paths)} files changed since {options.changed}.{hint}\n")
     least = min((1 if it.seeds else it.minutes for it in suites), default=1)
     if options.minutes is not None and options.minutes < least:
         parser.error(f"no suite fits: give --minutes {least} or more")
@@ -101,7 +102,7 @@ def print_status(suites: list[Suite], record: Record) -> int:
     is_exact = not commit.endswith(("-dirty", "unknown"))
     passed = 0
     for suite in suites:
-        last = record.latest.get(suite.name)
+        last = record.status(suite.name, commit)
         print(last or f"{'NEVER RUN':11} {suite.name}")
         passed += bool(is_exact and last and (last.result, last.commit) == ("passed", commit))
     print(f"{passed} of {len(suites)} suites have passed on {commit}" + ("" if is_exact else ": only a commit counts"))

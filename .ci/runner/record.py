@@ -35,16 +35,29 @@ class Record:
     def __init__(self, path: Path) -> None:
         self.path = path
         self.latest: dict[str, Result] = {}
-        for line in path.read_text().splitlines() if path.exists() else []:
-            # A full disk may have cut a line short.
+        # The last result with failing seeds, by suite and commit.
+        self.failed_seeds: dict[tuple[str, str], Result] = {}
+        text = path.read_text(errors="replace") if path.exists() else ""
+        # A full disk may have cut a line short.
+        self.line_start = "\n" if text and not text.endswith("\n") else ""
+        for line in text.splitlines():
             with suppress(ValueError, TypeError):
-                result = Result(**json.loads(line))
-                self.latest[result.suite] = result
+                self._remember(Result(**json.loads(line)))
 
     def add(self, result: Result) -> None:
-        self.latest[result.suite] = result
+        self._remember(result)
         with self.path.open("a") as file:
-            file.write(json.dumps(asdict(result)) + "\n")
+            file.write(self.line_start + json.dumps(asdict(result)) + "\n")
+        self.line_start = ""
+
+    def _remember(self, result: Result) -> None:
+        self.latest[result.suite] = result
+        if result.failing_seeds:
+            self.failed_seeds[result.suite, result.commit] = result
+
+    def status(self, suite: str, commit: str) -> Result | None:
+        """A later run takes other seeds, so its pass does not undo a seed's failure on this commit."""
+        return self.failed_seeds.get((suite, commit)) or self.latest.get(suite)
 
     def last_run(self, suite: str) -> str:
         """Any result counts, so that a suite that keeps failing does not take the others' time."""

@@ -8,7 +8,7 @@ import time
 from job import Job
 from record import Record, Result
 from table import Suite, Table
-from workspace import CACHE, CHECKOUT
+from workspace import CACHE, CHECKOUT, commit
 
 # A nightly suite is taken to hang after three times its minutes, and these for compiling.
 COMPILE_MINUTES = 120
@@ -76,6 +76,9 @@ class Schedule:
                 self._add(job.wait())
 
     def _add(self, result: Result) -> None:
+        # Outside the cached copy, a suite tests whatever the checkout holds by then.
+        if os.path.samefile(".", CHECKOUT) and commit() != self.commit:
+            result.commit = "unknown"
         self.results[result.suite] = result
         self.record.add(result)
 

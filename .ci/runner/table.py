@@ -39,6 +39,10 @@ class Table:
 
     def is_touched(self, suite: Suite, paths: list[str]) -> bool:
         patterns = self.patterns(suite) + re.findall(r"[\w.]+/[\w./-]+", suite.commands)
+        # Such scripts import their neighbours.
+        for folder in "bench/scripts/", "broker/tests/log_writes/":
+            if folder in suite.commands:
+                patterns += self.areas.get("scripts", "").split()
         return any(matches(path, pattern) for path in paths for pattern in patterns)
 
     def with_earlier(self, suites: list[Suite]) -> list[Suite]:

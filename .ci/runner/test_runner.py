@@ -137,6 +137,17 @@ class Scripts(unittest.TestCase):
         self.call(".ci/nightly --status", 1)
         self.call("touch new; .ci/nightly; .ci/nightly --status", 1)
 
+    def test_no_cut_line_or_later_seed_hides_a_failure(self) -> None:
+        fails = "test ! -e $HOME/fails || { echo to replay it: CORELOG_TEST_FIRST_SEED=7 CORELOG_TEST_SEEDS=1; false; }"
+        self.plant("nightly", a={"commands": fails}, b={})
+        self.call(".ci/nightly; printf '{\\377' >> $HOME/corelog-ci/results/nightly.jsonl")
+        self.call("touch $HOME/fails; .ci/nightly a; .ci/nightly --status", 1)
+        self.assertIn("failing seeds: [7]", self.call("rm $HOME/fails; .ci/nightly a; .ci/nightly --status", 1))
+
+    def test_a_checkout_that_changes_during_a_run_credits_no_commit(self) -> None:
+        self.plant("nightly", a={"commands": "touch new"})
+        self.call("CARGO_TARGET_DIR=t .ci/nightly; rm new; .ci/nightly --status", 1)
+
 
 class Budget(unittest.TestCase):
     def test_only_suites_that_fit_the_remaining_time_start(self) -> None:
