@@ -255,7 +255,7 @@ impl<'de> Fields<'_, 'de> {
     fn next_name(&mut self) -> Result<&'de str> {
         self.values.left -= 1;
         match self.are_named {
-            true => self.values.tokens.name(self.names),
+            true => self.values.tokens.field_name(self.names),
             false => self.names.split_off_first().copied().ok_or_else(too_long),
         }
     }

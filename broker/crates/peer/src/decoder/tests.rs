@@ -20,7 +20,12 @@ fn by_rmp_serde<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 
 #[track_caller]
 fn by_both<T: DeserializeOwned + Debug>(bytes: &[u8]) -> Option<T> {
-    let (ours, theirs) = (decode::<T>(bytes).ok(), by_rmp_serde::<T>(bytes));
+    let ours = decode::<T>(bytes);
+    // rmp-serde reads the fields of some types by their indexes, which it never writes.
+    if (ours.as_ref()).is_err_and(|error| error.to_string().ends_with("a field's name")) {
+        return None;
+    }
+    let (ours, theirs) = (ours.ok(), by_rmp_serde::<T>(bytes));
     // As text, because NaN differs from itself.
     assert_eq!(format!("{ours:?}"), format!("{theirs:?}"), "{bytes:x?}");
     ours
@@ -111,4 +116,14 @@ fn no_visitor_is_told_of_more_elements_than_there_are_bytes() {
     assert_eq!(Tokens::new(b"\x92\0\0").enter_array().unwrap(), 2);
     assert!(Tokens::new(b"\x93\0\0").enter_array().is_err());
     assert!(Tokens::new(b"\xde\xff\xff").enter_map().is_err());
+}
+
+#[test]
+fn forms_that_rmp_serde_refuses_are_refused() {
+    assert!(by_both::<Value>(b"\x81\x01\x90").is_some());
+    assert_eq!(by_both::<Value>(b"\x81\x01\xdd\0\0\0\0"), None);
+    assert_eq!(
+        by_both::<std::time::Duration>(b"\x82\x00\x01\xa5nanos\x02"),
+        None
+    );
 }

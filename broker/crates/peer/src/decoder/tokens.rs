@@ -10,6 +10,7 @@ use super::DecodeError;
 /// Skipping unknown fields recurses, so this much nesting is refused to protect the stack.
 const DEPTH_LIMIT: u8 = 64;
 const NIL: u8 = 0xc0;
+const EMPTY_ARRAY: u8 = 0x90;
 
 /// The unread part of a message.
 pub(super) struct Tokens<'de> {
@@ -137,14 +138,23 @@ impl<'de> Tokens<'de> {
     }
 
     pub(super) fn unit_struct(&mut self) -> Result<(), DecodeError> {
-        match self.next()? {
-            Token::Nil | Token::Array(0) => Ok(()),
-            other => Err(unexpected(Some(other), "a unit struct")),
+        match self.fixed() {
+            Some([NIL | EMPTY_ARRAY]) => Ok(()),
+            _ => Err(DecodeError::custom("a unit struct is neither nil nor []")),
         }
     }
 
-    /// Reads the name of a field or variant, which may also be given as an index into `known`.
-    pub(super) fn name(&mut self, known: &[&'static str]) -> Result<&'de str, DecodeError> {
+    /// rmp-serde writes no index for a field, and reads one only for some types.
+    #[inline]
+    pub(super) fn field_name(&mut self, known: &[&'static str]) -> Result<&'de str, DecodeError> {
+        match self.rest.first() {
+            Some(0x00..=0x7f | 0xcc..=0xcf) => Err(unexpected(self.read(), "a field's name")),
+            _ => self.name(known),
+        }
+    }
+
+    /// Reads a name, which may also be given as an index into `known`.
+    fn name(&mut self, known: &[&'static str]) -> Result<&'de str, DecodeError> {
         let name = match self.read() {
             Some(Token::Text(name) | Token::Binary(name)) => {
                 // Finding a name takes less time than validating it.
