@@ -129,3 +129,22 @@ fn a_produce_request_is_decoded_in_place() {
     assert_eq!(length, 32 * 131);
     assert_eq!(taken, NOTHING);
 }
+
+#[test]
+fn a_tiny_batch_allocates_no_codec_state_after_the_threads_first() {
+    for &compression in Compression::ALL {
+        let round_trip = |value: &[u8]| {
+            let mut builder = BatchBuilder::new(compression, 0);
+            builder
+                .append(Timestamp::new(1), None, Some(value), &[])
+                .unwrap();
+            let (batch, mut scratch) = (builder.finish(None), Vec::new());
+            let (view, _) = BatchView::parse(&batch).unwrap();
+            let record = view.records(&mut scratch, 1 << 20).unwrap().next();
+            assert_eq!(record.unwrap().unwrap().value, Some(value));
+        };
+        round_trip(b"the first");
+        let ((), taken) = measure(|| round_trip(&[7; 100]));
+        assert!(taken.peak_bytes < 4096, "{compression:?}: {taken:?}");
+    }
+}

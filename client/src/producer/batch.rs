@@ -1,10 +1,10 @@
 //! Producer batches: open while they fill, then sealed, and split if they turn out too large.
 
 use bytes::{Bytes, BytesMut};
+use corelog_protocol::Timestamp;
 use corelog_protocol::record::{
     BatchBuilder, BatchView, Header, MAX_BATCH_BYTES, ProducerStamp, patch_producer,
 };
-use corelog_protocol::{Compression, Timestamp};
 use tokio::time::Instant;
 
 use super::delivery::{Completion, Delivery, Written};
@@ -244,9 +244,7 @@ impl OpenBatch {
 impl UnfinishedBatch {
     /// Compresses the records and computes the CRC.
     pub(super) fn finish(mut self, memory: &Memory) -> (u64, Bytes) {
-        // A codec's state is too large to keep.
-        let is_small = self.builder.compression() == Compression::None
-            && self.builder.capacity() <= SMALL_BATCH_BYTES;
+        let is_small = self.builder.capacity() <= SMALL_BATCH_BYTES;
         let bytes = self.builder.finish(self.stamp);
         if is_small {
             memory.keep_builder(self.builder);
@@ -470,7 +468,12 @@ mod tests {
         let large = open(&memory, BATCH_BYTES, "v");
         assert_eq!(large.builder.capacity(), BATCH_BYTES);
         drop(finish(large));
-        assert_eq!(memory.builder(Compression::None).capacity(), 0);
+        assert_eq!(
+            memory
+                .builder(corelog_protocol::Compression::None)
+                .capacity(),
+            0
+        );
     }
 
     #[test]

@@ -2,11 +2,19 @@
 //!
 //! Decompression is bounded by the caller's limit, and allocates as output is produced, never from
 //! a size claimed by the input. A growing buffer may take up to twice the output's size.
+//!
+//! A codec's state is far larger than a small batch, so each thread keeps it for the next batch.
 
+use std::cell::RefCell;
 use std::io::{Read, Write};
+use std::mem::take;
 
-use bytes::{BufMut, BytesMut};
-use zstd::zstd_safe;
+use bytes::buf::{Reader, Writer};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use flate2::bufread::{GzDecoder, MultiGzDecoder};
+use flate2::write::DeflateEncoder;
+use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
+use zstd::zstd_safe::{self, CCtx, DCtx};
 
 use super::lz4_frame::{self, Lz4FrameError, Outcome};
 use crate::Compression;
@@ -23,11 +31,33 @@ const SNAPPY_MAX_EXPANSION: usize = 22;
 const ZSTD_LEVEL: i32 = 3;
 /// Gzip's levels; any other number stands for its default, as Kafka's -1 does.
 const GZIP_LEVELS: std::ops::RangeInclusive<i32> = 0..=9;
-/// The initial size of zstd's output buffer, which then doubles.
+/// A gzip member's start (RFC 1952): deflate, without flags, a time or an operating system.
+const GZIP_HEADER: [u8; 10] = [0x1F, 0x8B, 8, 0, 0, 0, 0, 0, 0, 0xFF];
+/// Up to this size, an input does not pay for a state of its own.
+const SMALL_INPUT_BYTES: usize = 16 * 1024;
+/// The initial size of zstd's output buffer, which then doubles. A tiny input gets less.
 const ZSTD_FIRST_BYTES: usize = 64 * 1024;
 /// `ZSTD_error_dstSize_tooSmall`, one of the codes that zstd_errors.h declares stable. Codes are
 /// returned negated.
 const ZSTD_OUTPUT_TOO_SMALL: usize = 70_usize.wrapping_neg();
+
+const IN_MEMORY: &str = "writing to memory does not fail";
+
+thread_local! {
+    static STATE: RefCell<CodecState> = RefCell::default();
+}
+
+/// Each part is allocated at its first use. Together they stay near 1 MiB.
+#[derive(Default)]
+struct CodecState {
+    gzip_encoder: Option<(flate2::Compression, DeflateEncoder<Writer<BytesMut>>)>,
+    gzip_decoder: Option<Box<GzDecoder<Reader<Bytes>>>>,
+    snappy_encoder: Option<Box<snap::raw::Encoder>>,
+    lz4_encoder: Option<FrameEncoder<Writer<BytesMut>>>,
+    /// Only for small inputs at the default level, because it grows with both.
+    zstd_encoder: Option<CCtx<'static>>,
+    zstd_decoder: Option<DCtx<'static>>,
+}
 
 /// Why compressed records cannot be decompressed.
 #[derive(Debug, thiserror::Error)]
@@ -98,16 +128,21 @@ pub fn decompress(
             Outcome::Complete => Ok(()),
             Outcome::LimitExceeded => Err(CompressionError::TooLarge { limit }),
         },
-        Compression::Zstd => decompress_zstd(input, limit, out),
+        Compression::Zstd => STATE.with_borrow_mut(|state| {
+            let context = state.zstd_decoder.get_or_insert_with(DCtx::create);
+            decompress_zstd(context, input, limit, out)
+        }),
     }
 }
 
 fn decompress_gzip(input: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<(), CompressionError> {
     // Read one extra byte to detect output beyond the limit.
-    flate2::bufread::MultiGzDecoder::new(input)
-        .take((limit as u64).saturating_add(1))
-        .read_to_end(out)
-        .map_err(CompressionError::Gzip)?;
+    let most = (limit as u64).saturating_add(1);
+    let read = match input.len() <= SMALL_INPUT_BYTES {
+        true => STATE.with_borrow_mut(|state| state.read_gzip_members(input, most, out)),
+        false => MultiGzDecoder::new(input).take(most).read_to_end(out),
+    };
+    read.map_err(CompressionError::Gzip)?;
     if out.len() > limit {
         return Err(CompressionError::TooLarge { limit });
     }
@@ -177,15 +212,20 @@ fn decompress_snappy_block(
 
 /// Decompresses in one call into a buffer that doubles until the output fits: unlike streaming,
 /// this takes no window of the size that the frame's header claims (128 MiB at level 22).
-fn decompress_zstd(input: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<(), CompressionError> {
+fn decompress_zstd(
+    context: &mut DCtx<'_>,
+    input: &[u8],
+    limit: usize,
+    out: &mut Vec<u8>,
+) -> Result<(), CompressionError> {
     let mut frames = input;
     while !frames.is_empty() {
         check_zstd_magic(frames)?;
         let bytes = zstd_safe::find_frame_compressed_size(frames).map_err(zstd_error)?;
         frames = frames.get(bytes..).unwrap_or_default();
     }
-    let mut context = zstd_safe::DCtx::create();
     let mut capacity = ZSTD_FIRST_BYTES
+        .min(input.len().max(1).saturating_mul(16))
         .max(input.len().saturating_mul(4))
         .min(limit);
     loop {
@@ -224,13 +264,13 @@ fn zstd_error(code: usize) -> CompressionError {
     }
 }
 
-/// Compresses batches with one codec, keeping the codec's state from one to the next.
+/// Compresses batches with one codec.
 pub(super) struct Compressor {
     codec: Compression,
     /// The level for gzip and zstd. Other codecs ignore it.
     level: Option<i32>,
-    snappy: snap::raw::Encoder,
-    zstd: Option<zstd_safe::CCtx<'static>>,
+    /// For the inputs that the thread's context does not serve.
+    zstd: Option<CCtx<'static>>,
 }
 
 impl Compressor {
@@ -243,7 +283,6 @@ impl Compressor {
         Self {
             codec,
             level,
-            snappy: snap::raw::Encoder::new(),
             zstd: None,
         }
     }
@@ -254,40 +293,87 @@ impl Compressor {
 
     /// Appends `input`, compressed, to `out`.
     pub(super) fn compress(&mut self, input: &[u8], out: &mut BytesMut) {
-        const IN_MEMORY: &str = "writing to memory does not fail";
-        match self.codec {
+        STATE.with_borrow_mut(|state| match self.codec {
             Compression::None => out.extend_from_slice(input),
-            Compression::Gzip => {
-                let level = self.level.filter(|level| GZIP_LEVELS.contains(level));
-                let level = level.map_or(flate2::Compression::default(), |level| {
-                    flate2::Compression::new(level.unsigned_abs())
-                });
-                let mut encoder = flate2::write::GzEncoder::new(out.writer(), level);
-                encoder.write_all(input).expect(IN_MEMORY);
-                encoder.finish().expect(IN_MEMORY);
+            Compression::Gzip => state.compress_gzip(self.level, input, out),
+            Compression::Snappy => state.compress_snappy(input, out),
+            Compression::Lz4 => state.compress_lz4(input, out),
+            Compression::Zstd => {
+                let level = self.level.unwrap_or(ZSTD_LEVEL);
+                let context = match level == ZSTD_LEVEL && input.len() <= SMALL_INPUT_BYTES {
+                    true => &mut state.zstd_encoder,
+                    false => &mut self.zstd,
+                };
+                compress_zstd(context.get_or_insert_with(CCtx::create), level, input, out);
             }
-            Compression::Snappy => self.compress_snappy(input, out),
-            Compression::Lz4 => {
-                let info = lz4_flex::frame::FrameInfo::new()
-                    .block_size(lz4_flex::frame::BlockSize::Max64KB)
-                    .block_mode(lz4_flex::frame::BlockMode::Independent);
-                let mut encoder =
-                    lz4_flex::frame::FrameEncoder::with_frame_info(info, out.writer());
-                encoder.write_all(input).expect(IN_MEMORY);
-                encoder.finish().expect(IN_MEMORY);
+        });
+    }
+}
+
+impl CodecState {
+    /// Like `MultiGzDecoder`, which cannot be reset. A decoder that outlives `input` needs a copy.
+    fn read_gzip_members(
+        &mut self,
+        input: &[u8],
+        most: u64,
+        out: &mut Vec<u8>,
+    ) -> std::io::Result<usize> {
+        let new = || Box::new(GzDecoder::new(Bytes::new().reader()));
+        let decoder = self.gzip_decoder.get_or_insert_with(new);
+        let mut rest = Bytes::copy_from_slice(input);
+        loop {
+            decoder.reset(rest.reader());
+            let read = decoder.take(most - out.len() as u64).read_to_end(out);
+            rest = take(decoder.get_mut().get_mut());
+            if read.is_err() || rest.is_empty() || out.len() as u64 == most {
+                return read;
             }
-            Compression::Zstd => self.compress_zstd(input, out),
         }
     }
 
+    fn compress_gzip(&mut self, level: Option<i32>, input: &[u8], out: &mut BytesMut) {
+        let level = level.filter(|level| GZIP_LEVELS.contains(level));
+        let level = level.map_or(flate2::Compression::default(), |level| {
+            flate2::Compression::new(level.unsigned_abs())
+        });
+        self.gzip_encoder.take_if(|it| it.0 != level);
+        let new = || (level, DeflateEncoder::new(BytesMut::new().writer(), level));
+        let (_, encoder) = self.gzip_encoder.get_or_insert_with(new);
+        out.extend_from_slice(&GZIP_HEADER);
+        *encoder.get_mut() = take(out).writer();
+        encoder.write_all(input).expect(IN_MEMORY);
+        let written = encoder.reset(BytesMut::new().writer());
+        *out = written.expect(IN_MEMORY).into_inner();
+        let mut checksum = flate2::Crc::new();
+        checksum.update(input);
+        out.put_u32_le(checksum.sum());
+        out.put_u32_le(checksum.amount());
+    }
+
+    fn compress_lz4(&mut self, input: &[u8], out: &mut BytesMut) {
+        // Only a new encoder writes a frame for an empty input.
+        self.lz4_encoder.take_if(|_| input.is_empty());
+        let encoder = self.lz4_encoder.get_or_insert_with(|| {
+            let info = FrameInfo::new()
+                .block_size(BlockSize::Max64KB)
+                .block_mode(BlockMode::Independent);
+            FrameEncoder::with_frame_info(info, BytesMut::new().writer())
+        });
+        *encoder.get_mut() = take(out).writer();
+        encoder.write_all(input).expect(IN_MEMORY);
+        encoder.try_finish().expect(IN_MEMORY);
+        *out = take(encoder.get_mut().get_mut());
+    }
+
     fn compress_snappy(&mut self, input: &[u8], out: &mut BytesMut) {
+        let new = || Box::new(snap::raw::Encoder::new());
+        let encoder = self.snappy_encoder.get_or_insert_with(new);
         out.extend_from_slice(&XERIAL_HEADER);
         for block in input.chunks(XERIAL_BLOCK_BYTES) {
             let length_at = out.len();
             let start = length_at + 4;
             out.resize(start + snap::raw::max_compress_len(block.len()), 0);
-            let written = self
-                .snappy
+            let written = encoder
                 .compress(block, &mut out[start..])
                 .expect("the output has the size that snappy asks for");
             out.truncate(start + written);
@@ -295,16 +381,14 @@ impl Compressor {
             out[length_at..start].copy_from_slice(&length.to_be_bytes());
         }
     }
+}
 
-    fn compress_zstd(&mut self, input: &[u8], out: &mut BytesMut) {
-        let start = out.len();
-        out.resize(start + zstd_safe::compress_bound(input.len()), 0);
-        let written = self
-            .zstd
-            .get_or_insert_with(zstd_safe::CCtx::create)
-            .compress(&mut out[start..], input, self.level.unwrap_or(ZSTD_LEVEL))
-            .map_err(zstd_safe::get_error_name)
-            .expect("the output has the size that zstd asks for");
-        out.truncate(start + written);
-    }
+fn compress_zstd(context: &mut CCtx<'_>, level: i32, input: &[u8], out: &mut BytesMut) {
+    let start = out.len();
+    out.resize(start + zstd_safe::compress_bound(input.len()), 0);
+    let written = context
+        .compress(&mut out[start..], input, level)
+        .map_err(zstd_safe::get_error_name)
+        .expect("the output has the size that zstd asks for");
+    out.truncate(start + written);
 }
