@@ -2,7 +2,8 @@
 # Generates ../src/native/generated.rs from the schemas in this directory.
 #
 #   regenerate.sh          writes the file
-#   regenerate.sh --check  fails when the committed file is not what the schemas give
+#   regenerate.sh --check  fails when the committed file is not what the schemas give, or when
+#                          they give no code for another language
 #
 # flatc must be of the same version as the crate `flatbuffers`. It is FLATC=/path/to/flatc, else
 # the one in PATH if its version is the right one, else pip installs it into a temporary virtual
@@ -48,6 +49,7 @@ if [ "${1:-}" = --check ]; then
         echo "src/native/generated.rs is not what the schemas give: run schema/regenerate.sh" >&2
         exit 1
     }
+    "$FLATC" --go --kotlin --java --python --cpp --no-warnings --gen-all -o "$work/others" native.fbs
 else
     cp "$work/generated.rs" "$target"
 fi

@@ -12,8 +12,8 @@ use corelog_protocol::{
 };
 
 use super::every_api::{
-    Case, GROUP, JOINED_GROUP, NEW_TOPIC, Right, SHARE_GROUP, Scene, TOPIC, TRANSACTIONAL_ID,
-    first_error,
+    Case, GROUP, JOINED_GROUP, JOINED_SHARE_GROUP, NEW_TOPIC, Right, SHARE_GROUP, Scene, TOPIC,
+    TRANSACTIONAL_ID, first_error,
 };
 use crate::harness::{Connection, NewTopicBuilder, batch_of};
 
@@ -285,6 +285,18 @@ pub(crate) fn case(api: ApiKey, scene: &Scene) -> Option<Case<'_>> {
             ],
             move |_| share_group_actions(scene),
         ),
+        ApiKey::ShareGroupHeartbeat => {
+            let mut request = ShareGroupHeartbeatRequest::default();
+            (request.group, request.member_id) = (JOINED_SHARE_GROUP.into(), "native".into());
+            request.topic_names = Some(vec![TOPIC.into()]);
+            scene.needs::<ShareGroupHeartbeatResponse>(&[(Read, Group), (Describe, Topic)], request)
+        }
+        ApiKey::ShareFetch => {
+            let mut request = ShareFetchRequest::default();
+            (request.group, request.member_id) = (SHARE_GROUP.into(), "native".into());
+            (request.max_records, request.partitions) = (1, partitions);
+            scene.needs::<ShareFetchResponse>(&[(Read, Group), (Read, Topic)], request)
+        }
         ApiKey::DescribeRemoteLogs => {
             let mut named = DescribeRemoteLogsRequest::default();
             named.topics = vec![TOPIC.to_owned()];

@@ -106,7 +106,7 @@ fn of_native(api: ApiKey) -> Expected {
     use ApiKey::*;
     match api {
         Produce | Fetch | Subscribe | ListOffsets | DeleteRecords | DescribeProducers
-        | MirrorAppend | AbortTransaction => Expected::NotLeader,
+        | MirrorAppend | AbortTransaction | ShareFetch => Expected::NotLeader,
         FindCoordinator
         | ConsumerGroupHeartbeat
         | OffsetCommit
@@ -118,6 +118,7 @@ fn of_native(api: ApiKey) -> Expected {
         | DescribeGroups
         | DeleteGroups
         | ShareGroups
+        | ShareGroupHeartbeat
         | FindTransactionCoordinator
         | InitTransactions
         | EndTransaction

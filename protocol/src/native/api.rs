@@ -147,6 +147,10 @@ api_keys! {
     MirrorAppend = 69,
     /// Copies a group's offsets in mirrors from another cluster.
     MirrorOffsetCommit = 70,
+    /// Joins, stays in and leaves a share group.
+    ShareGroupHeartbeat = 71,
+    /// Acknowledges records of a share group, and acquires more.
+    ShareFetch = 72,
 }
 
 impl ApiKey {

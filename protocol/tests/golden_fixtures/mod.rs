@@ -588,6 +588,22 @@ fn frames_of_share_groups_keep_their_bytes() {
     golden("share_groups_request.bin", FrameKind::Request, request);
     let response = samples::share_groups_response();
     golden("share_groups_response.bin", FrameKind::Response, response);
+    let request = samples::share_group_heartbeat_request();
+    golden(
+        "share_group_heartbeat_request.bin",
+        FrameKind::Request,
+        request,
+    );
+    let response = samples::share_group_heartbeat_response();
+    golden(
+        "share_group_heartbeat_response.bin",
+        FrameKind::Response,
+        response,
+    );
+    let request = samples::share_fetch_request();
+    golden("share_fetch_request.bin", FrameKind::Request, request);
+    let response = samples::share_fetch_response();
+    golden("share_fetch_response.bin", FrameKind::Response, response);
 }
 
 #[test]

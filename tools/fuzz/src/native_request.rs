@@ -42,7 +42,8 @@ checks! {
     DescribeGroupsRequest DeleteGroupsRequest ShareGroupsRequest ListTransactionsRequest
     DescribeTransactionsRequest DescribeProducersRequest AbortTransactionRequest
     DescribeUsersRequest AlterUsersRequest DescribeAclsRequest AlterAclsRequest
-    DescribeQuotasRequest AlterQuotasRequest DescribeNodeRequest DescribeShardRequest;
+    DescribeQuotasRequest AlterQuotasRequest DescribeNodeRequest DescribeShardRequest
+    ShareGroupHeartbeatRequest ShareFetchRequest;
     PeerHello PeerChallenge PeerProof PeerCall PeerAnswer
 }
 

@@ -33,6 +33,7 @@ mod response_part;
 mod send_buffer;
 mod sender;
 mod server;
+mod share;
 mod spares;
 mod transactions;
 mod wake;
@@ -50,6 +51,7 @@ pub use native::Acceptor;
 pub use options::{FileBudget, ListenerOptions, max_pending_rejections};
 pub use receive_budget::ReceiveBudget;
 pub use server::record_error;
+pub use share::ShareSessions;
 
 /// The cap on request timeouts.
 pub const MAX_TIMEOUT: Duration = Duration::from_secs(15 * 60);

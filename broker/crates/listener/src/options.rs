@@ -8,7 +8,7 @@ use corelog_config::{BrokerConfig, ByteSize};
 use corelog_protocol::native::FrameLimits;
 use corelog_runtime::tls::{ReloadSender, TlsPorts};
 
-use crate::kafka::ShareSessions;
+use crate::share::ShareSessions;
 use crate::{AuditFile, ListenerNames, QuotaBuckets};
 
 /// The receive budget is `shard.memory.bytes` divided by this.

@@ -49,6 +49,7 @@ mod produce;
 mod quotas;
 mod remote;
 mod share_groups;
+mod share_members;
 mod stable_offset_fetch;
 mod subscribe;
 mod transaction_offset_commit;
@@ -99,6 +100,7 @@ pub use produce::*;
 pub use quotas::*;
 pub use remote::*;
 pub use share_groups::*;
+pub use share_members::*;
 pub use stable_offset_fetch::*;
 pub use subscribe::*;
 pub use transaction_offset_commit::*;
@@ -135,6 +137,8 @@ messages! {
     EndTransaction: EndTransactionRequest, EndTransactionResponse;
     TransactionOffsetCommit: TransactionOffsetCommitRequest, TransactionOffsetCommitResponse;
     StableOffsetFetch: StableOffsetFetchRequest, StableOffsetFetchResponse;
+    ShareGroupHeartbeat: ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse;
+    ShareFetch: ShareFetchRequest, ShareFetchResponse;
 }
 
 admin_messages! {

@@ -33,7 +33,6 @@ use super::responses::{Answered, Responses, Running};
 use super::sasl;
 use super::server::Server;
 use super::shard_affinity::ShardAffinity;
-use super::share::OwnedSessions;
 use super::stalled_offsets::StalledOffsets;
 use crate::access::{Access, Throttle};
 use crate::authentication::{Authenticator, Transport};
@@ -46,6 +45,7 @@ use crate::outdated_lookups::OutdatedLookups;
 use crate::receiver::{Admission, Receiver, Served, discard_input};
 use crate::sender::{self, Attached, Sender};
 use crate::server::{CLOSE_TIMEOUT, Origin, ProtocolConnection};
+use crate::share::OwnedSessions;
 use crate::watch::ReceiverState;
 
 /// kafka-python discards a response that it reads together with the end of the stream, and would
@@ -145,7 +145,7 @@ impl ProtocolConnection for Connection {
         if !self.flow.is_closing() {
             self.server.record_close(self.peer, &reason);
             self.flow.end(reason);
-            self.share_sessions.wake_waiting_fetch();
+            self.share_sessions.wake_waiting_fetches();
         }
     }
 

@@ -14,13 +14,13 @@ use super::connection::Connection;
 use super::fetch_session::MigratedSession;
 use super::framing::KafkaFraming;
 use super::shard_affinity::ShardAffinity;
-use super::share::SessionSlot;
 use crate::access::Throttle;
 use crate::authentication::MigratedLogin;
 use crate::close::CloseReason;
 use crate::half_close::HalfClose;
 use crate::receiver::Receiver;
 use crate::server::ProtocolConnection;
+use crate::share::SessionSlot;
 
 struct MigratedState {
     login: MigratedLogin,

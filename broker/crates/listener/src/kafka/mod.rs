@@ -44,5 +44,4 @@ pub use deadlines::Deadlines;
 pub use groups::by_topic;
 pub use nodes::{NodeMap, Nodes};
 pub use server::KafkaListener;
-pub use share::ShareSessions;
 pub use transactions::{partition, producer_id_and_epoch};

@@ -46,6 +46,7 @@ use crate::outdated_lookups::OutdatedLookups;
 use crate::receiver::{Admission, Receiver, Served, discard_input};
 use crate::sender::{self, Attached, Sender};
 use crate::server::{CLOSE_TIMEOUT, Origin, ProtocolConnection};
+use crate::share::OwnedSessions;
 
 pub(super) struct Connection {
     pub(super) server: Rc<Server>,
@@ -71,6 +72,7 @@ pub(super) struct Connection {
     /// The partitions of the last answered fetch, since the next one is mostly the same.
     pub(super) last_fetch: Cell<Option<Box<FetchSession>>>,
     pub(super) subscriptions: Subscriptions,
+    pub(super) share_sessions: OwnedSessions,
 }
 
 impl ProtocolConnection for Connection {
@@ -99,6 +101,7 @@ impl ProtocolConnection for Connection {
             fetch_order: RefCell::default(),
             last_fetch: Cell::default(),
             subscriptions: Subscriptions::default(),
+            share_sessions: OwnedSessions::default(),
             server,
         })
     }
@@ -269,10 +272,13 @@ impl Connection {
             }
         };
         sender::receive_and_respond(&**self, receiving, responding.as_mut()).await;
-        if let Some(limit) = sender::drain_timeout(&**self)
-            && corelog_runtime::timeout(limit, responding).await.is_ok()
-            && !self.flow.half_close.is_sent()
-        {
+        let is_drained = match sender::drain_timeout(&**self) {
+            Some(limit) => corelog_runtime::timeout(limit, responding).await.is_ok(),
+            None => false,
+        };
+        // Other members need not wait for the peer to close its side.
+        drop(self.share_sessions.export());
+        if is_drained && !self.flow.half_close.is_sent() {
             sender::shut_down(&**self);
             let (_, mut read_half) = receiver.into_parts();
             discard_input(&mut read_half, CLOSE_TIMEOUT).await;
@@ -378,5 +384,6 @@ impl Connection {
         }
         self.server.record_close(self.peer, &reason);
         self.flow.end(reason);
+        self.share_sessions.wake_waiting_fetches();
     }
 }

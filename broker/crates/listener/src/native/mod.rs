@@ -27,6 +27,7 @@ mod reply_order;
 mod request;
 mod responses;
 mod server;
+mod share;
 mod subscribe;
 #[cfg(test)]
 pub(crate) mod tests;

@@ -19,6 +19,7 @@ use corelog_types::ApiError;
 use super::admin::AdminResponse;
 use super::fetch::FetchReply;
 use super::produce::PendingProduce;
+use super::share::ShareFetchReply;
 use crate::flow::InFlight;
 use crate::response_part::Part;
 
@@ -38,6 +39,7 @@ pub(super) enum Reply {
     Metadata(Box<MetadataResponse>),
     Produce(Box<PendingProduce>),
     Fetch(Box<FetchReply>),
+    ShareFetch(Box<ShareFetchReply>),
     ListOffsets(ListOffsetsResponse),
     InitProducerId(InitProducerIdResponse),
     FindCoordinator(FindCoordinatorResponse),
@@ -72,6 +74,7 @@ impl Reply {
     pub(super) fn payload(&self) -> &[Part] {
         match self {
             Self::Fetch(it) | Self::Push(it) => &it.payload,
+            Self::ShareFetch(it) => &it.payload,
             _ => &[],
         }
     }
@@ -95,6 +98,7 @@ impl Reply {
             Self::Metadata(message) => encoder.frame(Response, id, &**message, payload, out),
             Self::Produce(it) => encoder.frame(Response, id, &it.response, payload, out),
             Self::Fetch(it) => encoder.frame(Response, id, &it.response, payload, out),
+            Self::ShareFetch(it) => encoder.frame(Response, id, &it.response, payload, out),
             Self::ListOffsets(message) => encoder.frame(Response, id, message, payload, out),
             Self::InitProducerId(message) => encoder.frame(Response, id, message, payload, out),
             Self::FindCoordinator(message) => encoder.frame(Response, id, message, payload, out),
@@ -153,9 +157,12 @@ impl Outgoing {
     }
 
     pub(super) fn release_records(&mut self) {
-        if let Reply::Fetch(it) | Reply::Push(it) = &mut self.reply {
-            it.payload.iter_mut().for_each(Part::release);
-        }
+        let payload = match &mut self.reply {
+            Reply::Fetch(it) | Reply::Push(it) => &mut it.payload,
+            Reply::ShareFetch(it) => &mut it.payload,
+            _ => return,
+        };
+        payload.iter_mut().for_each(Part::release);
     }
 }
 

@@ -21,7 +21,7 @@ use super::outbox::{Outgoing, Reply};
 use super::receiver::Request;
 use super::reply_order::ResponseSequence;
 use super::{
-    api_versions, groups, init_producer_id, list_offsets, metadata, mirror_append, produce,
+    api_versions, groups, init_producer_id, list_offsets, metadata, mirror_append, produce, share,
     subscribe, transactions,
 };
 use crate::close::CloseReason;
@@ -242,6 +242,11 @@ fn begin(connection: &Rc<Connection>, request: &mut Request) -> Result<Dispatche
             let response = response.inspect(move |_| drop(read_guard));
             reply(response, |it| Reply::ConsumerGroupHeartbeat(Box::new(it)))
         }
+        ApiKey::ShareGroupHeartbeat => {
+            let response = share::heartbeat(Rc::clone(connection), decode(request)?);
+            reply(response, |it| Reply::Admin(Box::new(it)))
+        }
+        ApiKey::ShareFetch => share::begin_fetch(connection, request)?,
         ApiKey::OffsetCommit => {
             let response = groups::commit(Rc::clone(server), access, decode(request)?);
             reply(response, Reply::OffsetCommit)

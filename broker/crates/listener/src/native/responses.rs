@@ -170,6 +170,7 @@ impl Responder for Connection {
                     buffer.push_records(&mut fetched.payload);
                     shared.fetch_replies.put(fetched);
                 }
+                Reply::ShareFetch(mut fetched) => buffer.push_records(&mut fetched.payload),
                 _ => {}
             }
             buffer.responses.push(Unsent {

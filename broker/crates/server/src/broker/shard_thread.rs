@@ -10,7 +10,7 @@ use corelog_authentication::Verifier;
 use corelog_config::{BrokerConfig, MemoryAccount};
 use corelog_controller::MetadataError;
 use corelog_coordinator::group::coordinator::CoordinatorConfig;
-use corelog_listener::kafka::ShareSessions;
+use corelog_listener::ShareSessions;
 use corelog_listener::kafka::{KafkaListener, Nodes};
 use corelog_listener::native::NativeListener;
 use corelog_listener::{

@@ -1,20 +1,19 @@
 //! Handles ShareGroupHeartbeat requests.
 
-use corelog_coordinator::group::share::{
-    ShareCommand, ShareHeartbeat, ShareHeartbeatReply, ShareResponse,
-};
-use corelog_protocol::ErrorCode;
+use corelog_coordinator::group::share::ShareHeartbeat;
 use corelog_protocol::kafka::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use corelog_types::ApiError;
 
 use crate::close::CloseReason;
-use crate::groups::{call_share_group, check_share_groups, member_id};
+use crate::groups::member_id;
 use crate::kafka::context::{RequestContext, Response};
 use crate::kafka::groups::{assignment, client_host};
+use crate::share;
 
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: ShareGroupHeartbeatRequest<'_> = context.decode()?;
-    let result = send(context, &request).await;
+    let heartbeat = to_heartbeat(context, &request);
+    let (result, _) = share::heartbeat(context.access(), request.group_id, heartbeat).await;
     Ok(context.reply(&match &result {
         Ok(reply) => ShareGroupHeartbeatResponse {
             member_id: Some(request.member_id),
@@ -32,17 +31,12 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
     }))
 }
 
-async fn send(
+fn to_heartbeat(
     context: &RequestContext,
     request: &ShareGroupHeartbeatRequest<'_>,
-) -> Result<ShareHeartbeatReply, ApiError> {
-    check_share_groups(context.access())?;
-    if request.group_id.is_empty() {
-        let message = "the group id is empty: set group.id";
-        return Err(ApiError::new(ErrorCode::InvalidRequest, message));
-    }
+) -> Result<ShareHeartbeat, ApiError> {
     let names = request.subscribed_topic_names.as_ref();
-    let command = ShareCommand::Heartbeat(ShareHeartbeat {
+    Ok(ShareHeartbeat {
         member_id: member_id(request.member_id)?,
         member_epoch: request.member_epoch,
         rack_id: request.rack_id.map(str::to_owned),
@@ -50,9 +44,5 @@ async fn send(
             .map(|names| names.iter().map(|it| (*it).to_owned()).collect()),
         client_id: context.client_id.clone(),
         client_host: client_host(context),
-    });
-    match call_share_group(context.access(), request.group_id, command).await? {
-        ShareResponse::Heartbeat(reply) => Ok(reply),
-        other => unreachable!("unexpected response: {other:?}"),
-    }
+    })
 }

@@ -1,123 +1,117 @@
-//! Decodes ShareFetch and ShareAcknowledge into one form, and checks them as a whole.
+//! Handles ShareFetch and ShareAcknowledge requests.
 
 use std::time::Duration;
 
-use corelog_collections::DynSort;
 use corelog_coordinator::share::Acknowledgement;
-use corelog_protocol::kafka::messages::share_fetch::{self, ForgottenTopic};
-use corelog_protocol::kafka::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
+use corelog_protocol::kafka::KafkaApi;
+use corelog_protocol::kafka::messages::{ShareAcknowledgeRequest, ShareFetchRequest, share_fetch};
 use corelog_protocol::{ErrorCode, TopicId};
-use corelog_security::Operation;
 use corelog_shard::share::ShareFetchParams;
 use corelog_types::ApiError;
 
-use super::sessions::{CLOSING_EPOCH, OPENING_EPOCH, SessionKey};
+use super::reply::ShareReply;
+use crate::close::CloseReason;
 use crate::fetch_limits;
-use crate::groups::{check_share_groups, group_id, member_id};
-use crate::kafka::context::RequestContext;
+use crate::kafka::context::{RequestContext, Response};
+use crate::response_part::Part;
+use crate::share::{
+    CLOSING_EPOCH, Member, NamedPartition, OPENING_EPOCH, SessionChange, SessionKey, SessionNode,
+    ShareRequest, invalid,
+};
 
 /// Values of `share_acquire_mode` (KIP-1206).
 const BATCH_OPTIMIZED: i8 = 0;
 const RECORD_LIMIT: i8 = 1;
 
-pub(super) struct ShareRequest {
-    pub(super) key: SessionKey,
-    pub(super) epoch: i32,
-    pub(super) is_renew: bool,
-    /// `None` if the request acquires no records.
-    pub(super) fetch: Option<ShareFetchParams>,
-    pub(super) partitions: Vec<NamedPartition>,
-    pub(super) forgotten: Vec<ForgottenTopic>,
-}
-
-pub(super) struct NamedPartition {
-    pub(super) topic_id: TopicId,
-    pub(super) index: i32,
-    pub(super) batches: Vec<Acknowledgement>,
-}
-
-impl ShareRequest {
-    pub(super) fn of_fetch(
-        context: &RequestContext,
-        request: ShareFetchRequest<'_>,
-    ) -> Result<Self, ApiError> {
-        let key = session_key(context, request.group_id, request.member_id)?;
-        let (epoch, fetch) = (
-            request.share_session_epoch,
-            fetch_params(context, &request)?,
-        );
-        let mut partitions = Vec::new();
-        for topic in request.topics {
-            for it in topic.partitions {
-                partitions.push(named(
-                    topic.topic_id,
-                    it.partition_index,
-                    it.acknowledgement_batches,
-                ));
+pub(in crate::kafka) async fn handle(mut context: RequestContext) -> Result<Response, CloseReason> {
+    let request = match context.api {
+        KafkaApi::ShareFetch => of_fetch(&context, context.decode()?),
+        _ => of_acknowledge(&context, context.decode()?),
+    };
+    context.release_copied_body();
+    let connection = &context.connection;
+    let member = Member {
+        access: context.access(),
+        flow: &connection.flow,
+        owned: &connection.share_sessions,
+        index: &context.options().share_sessions,
+    };
+    let result = match request {
+        // The connection keeps its first reason.
+        Ok(request) => member.serve(request).await.ok_or(CloseReason::PeerClosed)?,
+        Err(error) => Err(error),
+    };
+    if let Ok(served) = &result {
+        for partition in &served.partitions {
+            if let Some(Part::Records(id, records)) = &partition.records {
+                connection.record_traffic(id.topic_id, id.partition, records.len());
             }
         }
-        if epoch == OPENING_EPOCH && partitions.iter().any(|it| !it.batches.is_empty()) {
-            return Err(invalid(
-                "a fetch that opens a share session cannot acknowledge records",
-            ));
+        if served.throttle.is_some() {
+            connection.throttle.set(served.throttle);
         }
-        Ok(Self {
-            key,
-            epoch,
-            is_renew: request.is_renew_ack,
-            fetch,
-            partitions: merge_duplicates(partitions),
-            forgotten: request.forgotten_topics_data,
-        })
     }
-
-    pub(super) fn of_acknowledge(
-        context: &RequestContext,
-        request: ShareAcknowledgeRequest<'_>,
-    ) -> Result<Self, ApiError> {
-        let key = session_key(context, request.group_id, request.member_id)?;
-        if request.share_session_epoch == OPENING_EPOCH {
-            return Err(ApiError::new(
-                ErrorCode::InvalidShareSessionEpoch,
-                "only a fetch can open a share session",
-            ));
-        }
-        let mut partitions = Vec::new();
-        for topic in request.topics {
-            for it in topic.partitions {
-                partitions.push(named(
-                    topic.topic_id,
-                    it.partition_index,
-                    it.acknowledgement_batches,
-                ));
-            }
-        }
-        Ok(Self {
-            key,
-            epoch: request.share_session_epoch,
-            is_renew: request.is_renew_ack,
-            fetch: None,
-            partitions: merge_duplicates(partitions),
-            forgotten: Vec::new(),
-        })
-    }
+    Ok(Response::Share(ShareReply::new(&context, result)))
 }
 
-/// Checks the right to the group too.
+fn of_fetch(
+    context: &RequestContext,
+    request: ShareFetchRequest<'_>,
+) -> Result<ShareRequest, ApiError> {
+    let key = session_key(context, request.group_id, request.member_id)?;
+    let fetch = fetch_params(context, &request)?;
+    let mut partitions = Vec::new();
+    for topic in request.topics {
+        for it in topic.partitions {
+            let batches = it.acknowledgement_batches;
+            partitions.push(named(topic.topic_id, it.partition_index, batches));
+        }
+    }
+    Ok(ShareRequest {
+        key,
+        epoch: request.share_session_epoch,
+        is_renew: request.is_renew_ack,
+        fetch,
+        partitions,
+        change: SessionChange::AddAndForget(request.forgotten_topics_data),
+    })
+}
+
+fn of_acknowledge(
+    context: &RequestContext,
+    request: ShareAcknowledgeRequest<'_>,
+) -> Result<ShareRequest, ApiError> {
+    let key = session_key(context, request.group_id, request.member_id)?;
+    if request.share_session_epoch == OPENING_EPOCH {
+        return Err(ApiError::new(
+            ErrorCode::InvalidShareSessionEpoch,
+            "only a fetch can open a share session",
+        ));
+    }
+    let mut partitions = Vec::new();
+    for topic in request.topics {
+        for it in topic.partitions {
+            let batches = it.acknowledgement_batches;
+            partitions.push(named(topic.topic_id, it.partition_index, batches));
+        }
+    }
+    Ok(ShareRequest {
+        key,
+        epoch: request.share_session_epoch,
+        is_renew: request.is_renew_ack,
+        fetch: None,
+        partitions,
+        change: SessionChange::None,
+    })
+}
+
 fn session_key(
     context: &RequestContext,
     group: Option<&str>,
     member: Option<&str>,
 ) -> Result<SessionKey, ApiError> {
-    check_share_groups(context.access())?;
-    let group = group.ok_or_else(|| invalid("the group id is missing: set group.id"))?;
-    context.access().check_group(Operation::Read, group)?;
-    let member = member.filter(|it| !it.is_empty());
-    Ok(SessionKey {
-        node: context.node_of(context.router().shard_id()),
-        group: group_id(group)?,
-        member: member_id(member.ok_or_else(|| invalid("the member id is missing"))?)?,
-    })
+    let node = SessionNode::Kafka(context.node_of(context.router().shard_id()));
+    SessionKey::new(context.access(), node, group, member)
 }
 
 fn fetch_params(
@@ -173,21 +167,4 @@ fn named(
         index,
         batches: batches.collect(),
     }
-}
-
-/// A partition has one result, so all its acknowledgements must count or fail together.
-fn merge_duplicates(mut partitions: Vec<NamedPartition>) -> Vec<NamedPartition> {
-    partitions.dyn_sort_by_key(|it| (it.topic_id, it.index));
-    partitions.dedup_by(|later, first| {
-        let is_same = (later.topic_id, later.index) == (first.topic_id, first.index);
-        if is_same {
-            first.batches.append(&mut later.batches);
-        }
-        is_same
-    });
-    partitions
-}
-
-fn invalid(message: &'static str) -> ApiError {
-    ApiError::new(ErrorCode::InvalidRequest, message)
 }

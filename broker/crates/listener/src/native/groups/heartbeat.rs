@@ -105,7 +105,7 @@ fn to_response(reply: HeartbeatReply) -> ConsumerGroupHeartbeatResponse {
     }
 }
 
-fn millis(duration: Duration) -> u32 {
+pub(in crate::native) fn millis(duration: Duration) -> u32 {
     u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }
 

@@ -9,7 +9,7 @@ mod offsets;
 
 pub(super) use find_coordinator::find_coordinators;
 pub use heartbeat::by_topic;
-pub(super) use heartbeat::{ClientInfo, heartbeat};
+pub(super) use heartbeat::{ClientInfo, heartbeat, millis};
 pub(super) use offsets::{commit, commit_copies, commit_in_transaction, fetch, fetch_stable};
 
 use corelog_coordinator::group::coordinator::MemberIdentity;

@@ -7,20 +7,18 @@
 use std::cell::{OnceCell, RefCell};
 use std::collections::HashMap;
 use std::fmt;
-use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::task::Poll;
 
-use corelog_protocol::ErrorCode;
+use corelog_protocol::{ErrorCode, ShardId};
+use corelog_runtime::Notify;
 use corelog_shard::Router;
 use corelog_shard::share::{SessionPermit, ShareSession};
 use corelog_types::{ApiError, GroupId, MemberId};
 
 use crate::flow::FlowControl;
-use crate::wake::WakeSlot;
 
-pub(super) const OPENING_EPOCH: i32 = 0;
-pub(super) const CLOSING_EPOCH: i32 = -1;
+pub(crate) const OPENING_EPOCH: i32 = 0;
+pub(crate) const CLOSING_EPOCH: i32 = -1;
 
 /// The index of a broker's share sessions, which all shards share.
 #[derive(Default)]
@@ -33,14 +31,21 @@ impl fmt::Debug for ShareSessions {
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(super) struct SessionKey {
-    /// With `kafka.shard.listeners`, a member has a session with each node of this broker.
-    pub(super) node: i32,
+pub(crate) struct SessionKey {
+    pub(super) node: SessionNode,
     pub(super) group: GroupId,
     pub(super) member: MemberId,
 }
 
-pub(in crate::kafka) struct SessionSlot {
+/// A member has one session with each of these in a broker.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum SessionNode {
+    /// A broker is several nodes only with `kafka.shard.listeners`.
+    Kafka(i32),
+    Native(ShardId),
+}
+
+pub(crate) struct SessionSlot {
     key: SessionKey,
     index: Arc<ShareSessions>,
     state: Mutex<State>,
@@ -127,12 +132,12 @@ impl Drop for SessionGuard {
 
 /// The sessions that one connection has opened. It takes one word until it is used.
 #[derive(Default)]
-pub(in crate::kafka) struct OwnedSessions(OnceCell<Box<Owned>>);
+pub(crate) struct OwnedSessions(OnceCell<Box<Owned>>);
 
 #[derive(Default)]
 struct Owned {
     slots: RefCell<Vec<Arc<SessionSlot>>>,
-    waiting_fetch: WakeSlot,
+    closing: Notify,
 }
 
 impl OwnedSessions {
@@ -174,30 +179,25 @@ impl OwnedSessions {
     }
 
     /// Completes once the connection is closing. `flow` wakes only the connection's task, and not
-    /// its requests, so the connection calls [`OwnedSessions::wake_waiting_fetch`].
+    /// its requests, so the connection calls [`OwnedSessions::wake_waiting_fetches`].
     pub(super) async fn closing(&self, flow: &FlowControl) {
-        poll_fn(|context| {
-            self.get().waiting_fetch.park(context);
-            match flow.is_closing() {
-                true => Poll::Ready(()),
-                false => Poll::Pending,
-            }
-        })
-        .await;
+        while !flow.is_closing() {
+            self.get().closing.notified().await;
+        }
     }
 
-    pub(in crate::kafka) fn wake_waiting_fetch(&self) {
+    pub(crate) fn wake_waiting_fetches(&self) {
         if let Some(owned) = self.0.get() {
-            owned.waiting_fetch.wake();
+            owned.closing.notify_waiters();
         }
     }
 
     /// Gives up the sessions. They end unless another connection imports them.
-    pub(in crate::kafka) fn export(&self) -> Vec<Arc<SessionSlot>> {
+    pub(crate) fn export(&self) -> Vec<Arc<SessionSlot>> {
         self.0.get().map(|it| it.slots.take()).unwrap_or_default()
     }
 
-    pub(in crate::kafka) fn import(&self, slots: Vec<Arc<SessionSlot>>) {
+    pub(crate) fn import(&self, slots: Vec<Arc<SessionSlot>>) {
         if !slots.is_empty() {
             self.get().slots.replace(slots);
         }
