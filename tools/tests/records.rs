@@ -1,8 +1,10 @@
 //! `corelog produce` and `consume`: keys, headers, tombstones, timestamps, templates and multiple
 //! topics.
 
+use std::io::{Read, Write};
 use std::process::Stdio;
 
+use corelog_harness::{KillOnDrop, holds_in_time, signal};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -332,4 +334,51 @@ fn a_timestamp_in_seconds_gets_a_warning() {
     producing.feed_last(br#"{"value":1,"timestamp":1796119200}"#.to_vec());
     assert!(producing.next_error().contains("line 1 is in 1970"));
     producing.wait();
+}
+
+#[test]
+fn all_lines_are_produced_after_the_reader_of_their_offsets_has_gone() {
+    let fixture = Fixture::open(&[("t", "1")]);
+    let mut command = fixture.broker.corelog(&["produce", "t"]);
+    let mut child = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    drop(child.stdout.take());
+    let lines = "line\n".repeat(200_000);
+    child
+        .stdin
+        .take()
+        .unwrap()
+        .write_all(lines.as_bytes())
+        .unwrap();
+    assert!(child.wait().unwrap().success());
+    assert!(fixture.consume(&["t", "--from", "beginning"]) == lines);
+}
+
+#[test]
+fn signals_end_a_produce_whose_stdout_is_blocked() {
+    let fixture = Fixture::open(&[("t", "1")]);
+    let mut input = tempfile::NamedTempFile::new().unwrap();
+    input
+        .write_all("line\n".repeat(200_000).as_bytes())
+        .unwrap();
+    let mut command = fixture.broker.corelog(&["produce", "t", "--format=json"]);
+    command
+        .stdin(input.reopen().unwrap())
+        .stdout(Stdio::piped());
+    let mut child = KillOnDrop(command.spawn().unwrap());
+    // The reports of the first batch are more than a pipe holds.
+    child
+        .0
+        .stdout
+        .as_mut()
+        .unwrap()
+        .read_exact(&mut [0])
+        .unwrap();
+    assert!(holds_in_time(|| {
+        signal("TERM", child.0.id());
+        child.0.try_wait().unwrap().is_some()
+    }));
 }

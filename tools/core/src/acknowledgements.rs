@@ -1,7 +1,7 @@
 //! Reports the delivery result of each produced line, in input order.
 
 use std::collections::VecDeque;
-use std::io::{self, BufWriter, Write};
+use std::io::{ErrorKind, Write};
 use std::process::ExitCode;
 use std::time::Instant;
 
@@ -10,6 +10,7 @@ use futures_util::FutureExt;
 use serde::Serialize;
 
 use crate::args::Format;
+use crate::output::BackgroundStdout;
 
 /// Maximum number of failed lines reported individually.
 const MAX_NAMED_FAILURES: u64 = 20;
@@ -17,7 +18,7 @@ const MAX_NAMED_FAILURES: u64 = 20;
 pub(crate) struct Acknowledgements {
     quiet: bool,
     format: Format,
-    out: BufWriter<io::StdoutLock<'static>>,
+    out: BackgroundStdout,
     sent: VecDeque<(u64, Delivery)>,
     settled: Option<Result<RecordMetadata, ProduceError>>,
     acknowledged: u64,
@@ -38,7 +39,7 @@ impl Acknowledgements {
         Self {
             quiet,
             format,
-            out: BufWriter::with_capacity(64 << 10, io::stdout().lock()),
+            out: BackgroundStdout::default(),
             sent: VecDeque::new(),
             settled: None,
             acknowledged: 0,
@@ -65,13 +66,12 @@ impl Acknowledgements {
         }
     }
 
-    /// Reports the lines that are settled, without waiting.
-    pub(crate) fn report_settled(&mut self) -> anyhow::Result<()> {
+    /// Reports the lines that are settled, without waiting for others.
+    pub(crate) async fn report_settled(&mut self) -> anyhow::Result<()> {
         while self.oldest_settled().now_or_never().is_some() && self.settled.is_some() {
             self.report_oldest()?;
         }
-        self.out.flush()?;
-        Ok(())
+        self.flush().await
     }
 
     /// Waits for every line, and reports it.
@@ -80,8 +80,19 @@ impl Acknowledgements {
             self.oldest_settled().await;
             self.report_oldest()?;
         }
-        self.out.flush()?;
         Ok(())
+    }
+
+    /// A closed stdout only ends the reports: the remaining lines must still be produced.
+    pub(crate) async fn flush(&mut self) -> anyhow::Result<()> {
+        match self.out.flush().await {
+            Err(error) if error.kind() == ErrorKind::BrokenPipe => {
+                self.quiet = true;
+                self.out.buffer.clear();
+                Ok(())
+            }
+            written => Ok(written?),
+        }
     }
 
     fn report_oldest(&mut self) -> anyhow::Result<()> {
@@ -110,8 +121,8 @@ impl Acknowledgements {
     fn print(&mut self, line: u64, written: &RecordMetadata) -> anyhow::Result<()> {
         let partition = written.partition.get();
         match (self.format, written.offset) {
-            (Format::Text, Some(offset)) => writeln!(self.out, "{partition}\t{offset}")?,
-            (Format::Text, None) => writeln!(self.out, "{partition}\t-")?,
+            (Format::Text, Some(offset)) => writeln!(self.out.buffer, "{partition}\t{offset}")?,
+            (Format::Text, None) => writeln!(self.out.buffer, "{partition}\t-")?,
             (Format::Json, offset) => {
                 let acknowledged = Acknowledged {
                     line,
@@ -119,16 +130,15 @@ impl Acknowledgements {
                     partition,
                     offset: offset.map(Offset::get),
                 };
-                serde_json::to_writer(&mut self.out, &acknowledged)?;
-                writeln!(self.out)?;
+                serde_json::to_writer(&mut self.out.buffer, &acknowledged)?;
+                writeln!(self.out.buffer)?;
             }
         }
         Ok(())
     }
 
     /// Prints the summary. Succeeds only if every line was acknowledged.
-    pub(crate) fn end(&mut self) -> anyhow::Result<ExitCode> {
-        self.out.flush()?;
+    pub(crate) fn end(&self) -> ExitCode {
         let unknown = self.sent.len();
         crate::output::print_stderr(format_args!(
             "corelog: {} lines acknowledged, {} failed, {unknown} unknown, in {:.1} s",
@@ -136,10 +146,10 @@ impl Acknowledgements {
             self.failed,
             self.start.elapsed().as_secs_f64()
         ));
-        Ok(if self.failed == 0 && unknown == 0 {
+        if self.failed == 0 && unknown == 0 {
             ExitCode::SUCCESS
         } else {
             ExitCode::from(1)
-        })
+        }
     }
 }

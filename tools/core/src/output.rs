@@ -1,5 +1,6 @@
 //! Printing results and errors, all through [`TextWriter`].
 
+mod background_stdout;
 mod text_writer;
 
 use std::io::{self, ErrorKind, StderrLock, StdoutLock};
@@ -8,6 +9,7 @@ use std::process::ExitCode;
 use corelog_client::{AdminError, ConnectError, ConnectionError, RequestError};
 use serde::Serialize;
 
+pub(crate) use self::background_stdout::BackgroundStdout;
 pub use self::text_writer::TextWriter;
 use crate::args::{Format, UsageError};
 

@@ -270,6 +270,21 @@ fn a_live_view_counts_what_it_skips_and_outlasts_a_restart() {
 }
 
 #[test]
+fn a_live_view_does_not_read_a_recreated_topic_from_its_middle() {
+    let fixture = Fixture::start("1", &[]);
+    fixture.produce(&[to(0); 3]);
+    let mut lines = fixture
+        .console
+        .lines("topics/t/records?follow=true&limit=1");
+    assert_eq!(next_of(&mut lines, "record")["offset"], "2");
+    fixture.console.command.signal("STOP");
+    fixture.broker.run(&["topic", "delete", "t"]);
+    fixture.broker.run(&["topic", "create", "t", "-p", "1"]);
+    fixture.console.command.signal("CONT");
+    next_of(&mut lines, "error");
+}
+
+#[test]
 fn partitions_streams_and_the_search_rate_are_bounded() {
     let fixture = Fixture::start("66", &[LONG_TIMEOUT, "--search-rate", "1MiB"]);
     let value = vec![b'a'; 256 << 10];

@@ -159,7 +159,11 @@ impl Running {
 
     /// Sends SIGINT.
     pub(crate) fn interrupt(&self) {
-        signal("INT", self.child.0.id());
+        self.signal("INT");
+    }
+
+    pub(crate) fn signal(&self, name: &str) {
+        signal(name, self.child.0.id());
     }
 
     /// Ends its stdin and waits for it; returns the rest of its lines. It must succeed.

@@ -49,6 +49,8 @@ pub(super) async fn consume(
         ("auto.offset.reset", reset.to_owned()),
         ("isolation.level", arguments.isolation_level.clone()),
         ("max.poll.records", "10000".to_owned()),
+        // A slow reader of stdout is no reason to leave the group and print its lines again.
+        ("max.poll.interval.ms", i32::MAX.to_string()),
         ("default.api.timeout.ms", "30000".to_owned()),
     ]);
     let is_export = global.format == Format::Json;

@@ -1,29 +1,23 @@
 //! Formats records and writes them to stdout.
-//!
-//! Writes run on a separate thread, so that a blocked stdout delays neither signal handling nor
-//! group heartbeats.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
 use corelog_client::ConsumerRecord;
-use tokio::task::JoinHandle;
 
 use super::arguments::ConsumeArguments;
 use super::message_formatter::MessageFormatter;
 use super::template::Template;
 use crate::args::{Format, UsageError};
 use crate::json_record::OutputRecord;
-use crate::output::TextWriter;
+use crate::output::{BackgroundStdout, TextWriter};
 
 /// How long an interrupted command waits for a pending write, so that the last line is complete.
 const LAST_LINES: Duration = Duration::from_secs(1);
 const BUFFER_BYTES: usize = 1 << 20;
 
 pub struct Printer {
-    /// Buffered output not yet passed to the writer thread.
-    out: Vec<u8>,
-    writing: Option<JoinHandle<io::Result<()>>>,
+    out: BackgroundStdout,
     form: Form,
     /// A terminal gets the records escaped; a pipe or a file gets their exact bytes.
     is_terminal: bool,
@@ -71,8 +65,7 @@ impl Printer {
 
     fn with_form(form: Form, idle_timeout: Duration) -> Self {
         Self {
-            out: Vec::new(),
-            writing: None,
+            out: BackgroundStdout::default(),
             form,
             is_terminal: io::stdout().is_terminal(),
             printed: 0,
@@ -100,54 +93,41 @@ impl Printer {
             Form::Kafka(formatter) if self.is_terminal => {
                 let mut line = Vec::new();
                 formatter.write(record, &mut line)?;
-                TextWriter::new(&mut self.out).record_data(&line)?;
+                TextWriter::new(&mut self.out.buffer).record_data(&line)?;
             }
-            Form::Kafka(formatter) => formatter.write(record, &mut self.out)?,
+            Form::Kafka(formatter) => formatter.write(record, &mut self.out.buffer)?,
             Form::Text { template, null } if self.is_terminal => {
-                template.write_escaped(record, null, &mut self.out)?
+                template.write_escaped(record, null, &mut self.out.buffer)?
             }
-            Form::Text { template, null } => template.write(record, null, &mut self.out),
+            Form::Text { template, null } => template.write(record, null, &mut self.out.buffer),
             Form::Json if self.is_terminal => {
                 let document = serde_json::to_string(&OutputRecord::from(record))?;
-                TextWriter::new(&mut self.out).json(&document)?;
+                TextWriter::new(&mut self.out.buffer).json(&document)?;
             }
             Form::Json => {
-                serde_json::to_writer(&mut self.out, &OutputRecord::from(record))?;
-                self.out.push(b'\n');
+                serde_json::to_writer(&mut self.out.buffer, &OutputRecord::from(record))?;
+                self.out.buffer.push(b'\n');
             }
         }
         Ok(())
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.out.len() >= BUFFER_BYTES
+        self.out.buffer.len() >= BUFFER_BYTES
     }
 
     /// Writes the buffer to stdout. The write continues if the future is dropped.
     pub(super) async fn flush(&mut self) -> io::Result<()> {
-        if !self.out.is_empty() {
-            let lines = std::mem::take(&mut self.out);
-            self.writing = Some(tokio::task::spawn_blocking(move || {
-                let mut out = io::stdout().lock();
-                out.write_all(&lines)?;
-                out.flush()
-            }));
+        if !self.out.buffer.is_empty() {
+            self.out.flush().await?;
+            self.last_write = Instant::now();
         }
-        let Some(writing) = &mut self.writing else {
-            return Ok(());
-        };
-        let written = writing.await;
-        self.writing = None;
-        self.last_write = Instant::now();
-        written.map_err(io::Error::other)?
+        Ok(())
     }
 
     /// Waits briefly for a pending write. Returns true if there was one and it completed.
     pub(super) async fn settle(&mut self) -> bool {
-        let Some(writing) = &mut self.writing else {
-            return false;
-        };
-        let written = tokio::time::timeout(LAST_LINES, writing).await;
-        matches!(written, Ok(Ok(Ok(()))))
+        let written = tokio::time::timeout(LAST_LINES, self.out.finish_write()).await;
+        matches!(written, Ok(Ok(true)))
     }
 }

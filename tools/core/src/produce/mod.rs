@@ -32,6 +32,8 @@ pub use message_reader::MessageReader;
 const MAX_WAITING: usize = 200_000;
 /// Timeout for outstanding records at exit. The delivery timeout expires first.
 const LAST_WAIT: Duration = Duration::from_millis(DELIVERY_TIMEOUT_MS + 10_000);
+/// How long the reports may take after a second signal.
+const LAST_LINES: Duration = Duration::from_secs(1);
 /// Long enough for a broker to restart and replay its journal.
 const DELIVERY_TIMEOUT_MS: u64 = 300_000;
 
@@ -64,16 +66,20 @@ pub fn run<'a>(
                 Ok(())
             }
         };
+        let ending = async {
+            if let Ok(finished) =
+                tokio::time::timeout(LAST_WAIT, finish(&producer, &mut sent)).await
+            {
+                finished?;
+            }
+            sent.flush().await
+        };
         // A signal that comes now ends the wait.
         tokio::select! {
-            finished = tokio::time::timeout(LAST_WAIT, finish(&producer, &mut sent)) => {
-                if let Ok(finished) = finished {
-                    finished?;
-                }
-            }
-            () = interrupt.came() => {}
+            ended = ending => ended?,
+            () = interrupt.came() => drop(tokio::time::timeout(LAST_LINES, sent.flush()).await),
         }
-        let code = sent.end()?;
+        let code = sent.end();
         sending.map(|()| code)
     })
 }
@@ -88,7 +94,7 @@ async fn send_all(
 ) -> anyhow::Result<()> {
     let mut line = 0;
     loop {
-        sent.report_settled()?;
+        sent.report_settled().await?;
         let portion = tokio::select! {
             portion = lines.recv(), if sent.waiting() < MAX_WAITING => portion,
             () = sent.oldest_settled(), if sent.waiting() > 0 => continue,

@@ -45,6 +45,7 @@ pub(super) async fn send(
         read_bytes: 0,
         read_at: Instant::now(),
     };
+    let topic_id = reader.topic_id().await;
     let shows_history = query.next.is_none() && query.filter.is_empty();
     let mut ranges = match shows_history {
         true => selection.ranges(reader).await,
@@ -68,7 +69,16 @@ pub(super) async fn send(
         }
         view.report_progress().await;
         interval.await;
-        ranges = view.new_ranges().await;
+        let current_id;
+        (ranges, current_id) = tokio::join!(view.new_ranges(), reader.topic_id());
+        if topic_id
+            .zip(current_id)
+            .is_some_and(|(first, now)| first != now)
+        {
+            let message = "the topic was deleted and created again: start the view anew";
+            lines.send(&Line::Error(message.into())).await;
+            return Ok(());
+        }
     }
 }
 

@@ -83,6 +83,12 @@ impl TopicReader {
         Ok(replicas.topics.pop().map_or(Vec::new(), |it| it.partitions))
     }
 
+    /// `None` if the topic cannot be described now.
+    pub(super) async fn topic_id(&self) -> Option<corelog_client::TopicId> {
+        let replicas = self.lookups.describe_replicas(Some(&[&self.topic])).await;
+        Some(replicas.ok()?.topics.pop()?.id)
+    }
+
     pub(super) async fn list_offsets(
         &self,
         queries: Vec<(PartitionIndex, OffsetQuery)>,
