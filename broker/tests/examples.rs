@@ -122,6 +122,8 @@ async fn what_one_example_splits_the_other_sums_exactly_once() {
     let (done, is_done) = tokio::sync::watch::channel(false);
     let until_done = || async { drop(is_done.clone().wait_for(|it| *it).await) };
     let splitting = transform::split(servers, "lines", "numbers", "splitting-1", until_done());
+    // Spawning needs a future that is `Send`.
+    let splitting = futures_util::FutureExt::boxed(splitting);
     let summing = exactly_once_by_hand::sum(servers, "numbers", "sums", "summing-1", until_done());
     let adding = async {
         let config = (ClientConfig::new().set("bootstrap.servers", servers))

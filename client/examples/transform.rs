@@ -32,12 +32,14 @@ pub(crate) async fn split(
         .set("group.id", "splitting")
         .set("transactional.id", name);
     let mut transform = Transform::new(&config, [from]).await?;
+    // A closure that owns what it uses lets the caller spawn this function.
+    let to = to.to_owned();
     transform
-        .run_until(until, async |line, output| {
+        .run_until(until, async move |line, output| {
             let line = line.value.unwrap_or_default();
             for word in str::from_utf8(&line)?.split_whitespace() {
                 output
-                    .send(ProducerRecord::to(to).key(word).value(word))
+                    .send(ProducerRecord::to(&to).key(word).value(word))
                     .await?;
             }
             Ok(())

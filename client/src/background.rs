@@ -1,7 +1,8 @@
-//! The thread on which all group members of a process send their heartbeats and commits.
+//! The thread on which all group members of a process send their heartbeats and commits, and
+//! share consumers all their requests.
 //!
 //! An application may compute for long on its own runtime, and only `max.poll.interval.ms` should
-//! end its membership. Records never pass through this thread.
+//! end its membership.
 
 use std::io;
 use std::sync::{Mutex, PoisonError, mpsc};

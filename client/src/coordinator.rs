@@ -8,8 +8,8 @@ use corelog_protocol::native::{
     ConsumerGroupHeartbeatResponse, DeleteGroupsResponse, DescribeGroupsResponse,
     EndTransactionResponse, FindCoordinatorRequest, FindTransactionCoordinatorRequest,
     InitTransactionsResponse, ListGroupsResponse, MirrorOffsetCommitResponse, OffsetCommitResponse,
-    OffsetDeleteResponse, OffsetFetchResponse, RouteHint, StableOffsetFetchResponse,
-    TransactionOffsetCommitResponse,
+    OffsetDeleteResponse, OffsetFetchResponse, RouteHint, ShareGroupHeartbeatResponse,
+    StableOffsetFetchResponse, TransactionOffsetCommitResponse,
 };
 use futures_util::future::BoxFuture;
 use tracing::debug;
@@ -58,6 +58,7 @@ macro_rules! from_coordinator {
 
 from_coordinator! {
     ConsumerGroupHeartbeatResponse,
+    ShareGroupHeartbeatResponse,
     OffsetCommitResponse,
     OffsetFetchResponse,
     OffsetDeleteResponse,

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! Records are sent and fetched on the caller's tokio runtime. Only the heartbeats and commits of
-//! group members have a thread of their own. Each client is built from a [`ClientConfig`] with
+//! group members, and a share consumer's requests, have a thread of their own. Each client is built from a [`ClientConfig`] with
 //! Kafka's key names. The constructor rejects unknown, out-of-range and conflicting settings by
 //! name.
 //!
@@ -45,6 +45,7 @@
 //! records through a [`Progress`]. See [`GroupConsumer`] for plain polling and for exactly-once
 //! processing.
 //!
+//! A [`ShareConsumer`] runs the same kind of handler for the jobs of a queue, which need no order.
 //! A [`Consumer`] reads manually assigned partitions, without a group.
 //!
 //! Records share the memory of their batch. [`GroupConsumer::poll_batches`] returns whole batches
@@ -100,7 +101,13 @@
 //! | everything else: offset commits, offset lookups, admin calls | `default.api.timeout.ms` |
 //! | a single request | `request.timeout.ms`, plus up to five minutes while a quota delays it |
 //!
-//! # Stalls
+//! # Monitoring
+//!
+//! [`Producer::metrics`] and [`GroupConsumer::metrics`] send no request. The latter has the lag.
+//!
+//! A handler or a transform's function runs in the `tracing` span `process`, which has its record's
+//! `topic`, `partition` and `offset`. At the debug level, each client's background tasks have a span
+//! too: `producer`, `consumer`, `group_member` or `share_consumer`.
 //!
 //! The client reports stalls as `tracing` events with the target `corelog_client::trouble`. It logs
 //! a warning when it cannot connect to a broker, or when a partition, group or producer has had
@@ -138,15 +145,16 @@
 //!
 //! | for | see |
 //! |---|---|
-//! | settings | [`ClientConfig`], [`Producer`], [`Consumer`], [`GroupConsumer`], [`Transform`] |
+//! | settings | [`ClientConfig`], [`Producer`], [`Consumer`], [`GroupConsumer`], [`ShareConsumer`], [`Transform`] |
 //! | producing and checking deliveries | the example `produce` |
 //! | rebalance callbacks | [`RebalanceListener`], the example `consume_in_a_group` |
+//! | a queue | [`ShareConsumer`], the example `share_worker` |
 //! | per-key state with manual commits | the example `keyed_processing` |
 //! | topics, partitions, configs, groups, offsets, brokers, voters | [`Admin`] |
 //!
 //! # Internals
 //!
-//! The layers, top down: `transform`; `producer` and `admin`; `group`; `consumer`; `leaders` and
+//! The layers, top down: `transform`; `producer` and `admin`; `group` and `share`; `consumer`; `leaders` and
 //! `coordinator` (request routing); `cluster` (metadata and the connection pool); `connection` (one
 //! socket: framing, pipelining, subscriptions). No layer depends on one above it.
 #![warn(missing_docs)]
@@ -167,6 +175,7 @@ mod coordinator;
 mod delete_records;
 mod error;
 mod group;
+mod handler;
 mod leaders;
 mod metadata;
 mod offsets;
@@ -175,6 +184,7 @@ mod producer;
 mod record;
 mod requests;
 pub mod security;
+mod share;
 mod stalls;
 mod transform;
 
@@ -201,7 +211,9 @@ pub use config::{AutoOffsetReset, ClientConfig, FetchMode, Partitioner, parse_is
 // For the `corelog` command.
 #[doc(hidden)]
 pub use connection::{KafkaConnection, KafkaConnector, KafkaResponse};
-pub use consumer::{Consumer, ConsumerBatch, ConsumerRecords, SeekTo};
+pub use consumer::{
+    Consumer, ConsumerBatch, ConsumerMetrics, ConsumerRecords, PartitionMetrics, SeekTo,
+};
 pub use error::{
     AdminError, ConfigError, ConnectError, ConnectionError, ConsumeError, GroupError, ProduceError,
     Remedy, RequestError, RunError, TransactionError, TransformError,
@@ -219,6 +231,7 @@ pub use producer::{
 pub use record::{
     ConsumerRecord, Header, ProducerRecord, RecordHeader, RecordMetadata, TopicPartition,
 };
+pub use share::{NotAccepted, ShareConsumer};
 pub use transform::{Output, Transform};
 
 pub use corelog_protocol::{

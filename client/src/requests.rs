@@ -28,10 +28,10 @@ use corelog_protocol::native::{
     MirrorsRequest, MirrorsResponse, OffsetCommitRequest, OffsetCommitResponse,
     OffsetDeleteRequest, OffsetDeleteResponse, OffsetFetchRequest, OffsetFetchResponse,
     ReassignResponse, ReassignWithPins, RemoveBrokerRequest, RemoveBrokerResponse,
-    ReplicasWithDamage, RestoreTopicRequest, RestoreTopicResponse, ShareGroupsRequest,
-    ShareGroupsResponse, StableOffsetFetchRequest, StableOffsetFetchResponse,
-    TransactionOffsetCommitRequest, TransactionOffsetCommitResponse, UnsubscribeRequest,
-    UnsubscribeResponse,
+    ReplicasWithDamage, RestoreTopicRequest, RestoreTopicResponse, ShareGroupHeartbeatRequest,
+    ShareGroupHeartbeatResponse, ShareGroupsRequest, ShareGroupsResponse, StableOffsetFetchRequest,
+    StableOffsetFetchResponse, TransactionOffsetCommitRequest, TransactionOffsetCommitResponse,
+    UnsubscribeRequest, UnsubscribeResponse,
 };
 
 use crate::connection::Request;
@@ -92,6 +92,7 @@ impl_request! {
     FinalizeUpgradeRequest => FinalizeUpgradeResponse,
     AlterBrokerConfigsRequest => AlterBrokerConfigsResponse,
     ShareGroupsRequest => ShareGroupsResponse,
+    ShareGroupHeartbeatRequest => ShareGroupHeartbeatResponse,
     DescribeNodeRequest => DescribeNodeResponse,
     DescribeShardRequest => DescribeShardResponse,
     DescribeUsersRequest => DescribeUsersResponse,

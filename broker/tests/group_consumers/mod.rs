@@ -4,6 +4,7 @@ mod commits;
 mod consumer_architecture;
 mod faults;
 pub(crate) mod fixture;
+mod share_consumers;
 mod sharing;
 mod subscriptions;
 mod unkind_application;

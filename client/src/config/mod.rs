@@ -14,6 +14,7 @@ mod reader;
 mod security;
 mod security_names;
 mod settings;
+mod share;
 #[cfg(feature = "tls")]
 mod tls;
 mod transactions;
@@ -30,6 +31,7 @@ pub(crate) use settings::{
     AdminSettings, BackoffSettings, ConnectionSettings, ConsumerSettings, KeyHash, ProducerSettings,
 };
 pub use settings::{AutoOffsetReset, FetchMode, Partitioner};
+pub(crate) use share::ShareSettings;
 #[cfg(feature = "tls")]
 pub(crate) use tls::TlsSettings;
 pub(crate) use transactions::{TransactionSettings, TransformSettings};
@@ -40,7 +42,8 @@ use security::TokenProvider;
 /// Client settings, with Kafka's key names.
 ///
 /// Every client accepts the connection settings below. [`Producer`](crate::Producer),
-/// [`Consumer`](crate::Consumer) and [`GroupConsumer`](crate::GroupConsumer) document their own.
+/// [`Consumer`](crate::Consumer), [`GroupConsumer`](crate::GroupConsumer) and
+/// [`ShareConsumer`](crate::ShareConsumer) document their own.
 /// [`Admin`](crate::Admin) adds `default.api.timeout.ms` (60000), the timeout of a whole call. It
 /// is also the response timeout for creating or deleting topics and adding partitions, unless
 /// `request.timeout.ms` is set.
@@ -173,6 +176,7 @@ pub(crate) enum Role {
     Producer,
     Consumer,
     GroupConsumer,
+    ShareConsumer,
     Transform,
     Admin,
 }
@@ -183,6 +187,7 @@ impl fmt::Display for Role {
             Self::Producer => "producer",
             Self::Consumer => "consumer",
             Self::GroupConsumer => "group consumer",
+            Self::ShareConsumer => "share consumer",
             Self::Transform => "transform",
             Self::Admin => "admin client",
         })

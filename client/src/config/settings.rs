@@ -10,7 +10,7 @@ use super::security::SecuritySettings;
 use super::{ClientConfig, ConfigError, Role, TransactionSettings};
 
 pub(super) const MAX_MS: u64 = i32::MAX as u64;
-const MAX_BYTES: u32 = 1 << 30;
+pub(super) const MAX_BYTES: u32 = 1 << 30;
 
 /// Where a record without a key and without a partition goes (`partitioner`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,7 +88,7 @@ impl ConnectionSettings {
         keys.into_names()
     }
 
-    fn read(keys: &mut ConfigReader<'_>) -> Result<Self, ConfigError> {
+    pub(super) fn read(keys: &mut ConfigReader<'_>) -> Result<Self, ConfigError> {
         let servers = keys.text("bootstrap.servers").unwrap_or_default();
         let bootstrap_servers = parse_servers(servers)?;
         let retry_backoff = read_backoff(keys, "retry.backoff.ms", 100, "retry.backoff.max.ms")?;

@@ -228,7 +228,7 @@ impl Connection {
         self.shared().state().outgoing.encoder.set_limits(limits);
     }
 
-    /// Closes the connection and fails its requests, because the broker is no longer listed as
+    /// Closes the connection and fails its requests, as when the broker is no longer listed as
     /// live.
     pub(crate) fn abandon(&self) {
         let broker = self.broker();

@@ -88,7 +88,7 @@ impl Shared {
     ) -> Result<Instant, ConnectionError> {
         let throttled_at = self.state().throttled_at;
         let start = match (request, throttled_at) {
-            (ApiKey::Produce | ApiKey::Fetch, Some(at)) => {
+            (ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch, Some(at)) => {
                 at.clamp(sent_at, sent_at + THROTTLE_MAX)
             }
             _ => sent_at,

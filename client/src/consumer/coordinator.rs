@@ -11,6 +11,7 @@ use corelog_protocol::{Offset, OffsetQuery};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use tracing::debug;
+use tracing::{Instrument, debug_span};
 
 use super::buffer::{CompletedFetch, Content};
 use super::fetcher;
@@ -28,7 +29,9 @@ const LOOK_UP_ROUND: Duration = Duration::from_secs(1);
 
 /// Starts the task on the current runtime. It runs until it is aborted.
 pub(super) fn spawn(shared: &Arc<Shared>) -> AbortHandle {
-    tokio::spawn(run(Arc::clone(shared))).abort_handle()
+    let client_id = &shared.settings.connection.client_id;
+    let span = debug_span!(parent: None, "consumer", client_id);
+    tokio::spawn(run(Arc::clone(shared)).instrument(span)).abort_handle()
 }
 
 async fn run(shared: Arc<Shared>) {
@@ -45,7 +48,7 @@ async fn run(shared: Arc<Shared>) {
         let nodes = shared.assignment().nodes();
         shared.divide_budget(nodes.len());
         shared.start_fetchers(&nodes, |node| {
-            tokio::spawn(fetcher::run(node, Arc::clone(&shared))).abort_handle()
+            tokio::spawn(fetcher::run(node, Arc::clone(&shared)).in_current_span()).abort_handle()
         });
         if found && routed {
             backoff.reset();

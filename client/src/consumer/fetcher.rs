@@ -370,6 +370,7 @@ impl Fetcher<'_> {
         shared.assignment().set_known_end(target, end);
         let checked = check_batches(&bytes, target.offset, shared.settings.check_crcs);
         if checked.bytes > 0 {
+            shared.counters.add(checked.records, checked.bytes);
             // Hold the lock until the data is buffered, or another fetcher could buffer later
             // offsets first.
             let mut assignment = shared.assignment();
@@ -407,6 +408,7 @@ fn as_signed(bytes: u64) -> i64 {
 pub(crate) struct ValidatedBatches {
     pub(crate) bytes: usize,
     pub(crate) next_offset: Offset,
+    records: u64,
     epoch: Option<LeaderEpoch>,
     pub(crate) corruption: Option<String>,
 }
@@ -416,6 +418,7 @@ pub(crate) fn check_batches(bytes: &Bytes, from: Offset, check_crcs: bool) -> Va
     let mut checked = ValidatedBatches {
         bytes: 0,
         next_offset: from,
+        records: 0,
         epoch: None,
         corruption: None,
     };
@@ -446,6 +449,9 @@ pub(crate) fn check_batches(bytes: &Bytes, from: Offset, check_crcs: bool) -> Va
             break;
         }
         checked.bytes += batch.size_in_bytes();
+        if !batch.is_control() {
+            checked.records += u64::from(batch.record_count());
+        }
         checked.next_offset = batch.next_offset();
         checked.epoch = batch.partition_leader_epoch();
     }

@@ -10,6 +10,7 @@ mod batch_filter;
 mod buffer;
 mod coordinator;
 mod fetcher;
+mod metrics;
 mod poll;
 mod positions;
 mod shared;
@@ -31,6 +32,7 @@ pub use assignment::SeekTo;
 pub use batch::ConsumerBatch;
 pub(crate) use batch_filter::BatchFilter;
 pub(crate) use fetcher::check_batches;
+pub use metrics::{ConsumerMetrics, PartitionMetrics};
 pub(crate) use positions::Positions;
 
 use crate::cluster::Cluster;
@@ -369,6 +371,12 @@ impl Consumer {
     #[must_use]
     pub fn known_end_offset(&self, partition: &TopicPartition) -> Option<Offset> {
         self.shared.assignment().known_end(partition)
+    }
+
+    /// Returns a handle to this consumer's metrics.
+    #[must_use]
+    pub fn metrics(&self) -> ConsumerMetrics {
+        ConsumerMetrics::new(&self.shared)
     }
 
     async fn offsets(

@@ -9,6 +9,7 @@ use tokio::task::AbortHandle;
 
 use super::assignment::Assignment;
 use super::buffer::FetchBuffer;
+use super::metrics::Counters;
 use crate::cluster::{Cluster, Node};
 use crate::config::ConsumerSettings;
 
@@ -16,6 +17,7 @@ pub(super) struct Shared {
     pub(super) settings: ConsumerSettings,
     pub(super) cluster: Arc<Cluster>,
     pub(super) buffer: FetchBuffer,
+    pub(super) counters: Arc<Counters>,
     assignment: Mutex<Assignment>,
     /// Notifies the fetchers of assignment changes.
     changes: watch::Sender<u64>,
@@ -32,6 +34,7 @@ impl Shared {
             settings,
             cluster,
             buffer: FetchBuffer::default(),
+            counters: Arc::default(),
             assignment: Mutex::new(Assignment::default()),
             changes: watch::Sender::new(0),
             wake_coordinator: Notify::new(),

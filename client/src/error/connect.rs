@@ -9,13 +9,14 @@ use corelog_protocol::nearest_name;
 use thiserror::Error;
 
 use super::{ConnectionError, RequestError, TransactionError};
+use crate::config::Role;
 
 /// A setting that a client cannot be built with.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ConfigError {
     /// The name is not a setting of this kind of client.
-    #[error("`{name}` is no setting of the {role}; it knows: {known}{}", meant(.name, .known))]
+    #[error("`{name}` is no setting of the {role}; it knows: {known}{}", meant(.name, .role, .known))]
     UnknownName {
         /// The name given.
         name: String,
@@ -74,8 +75,21 @@ const REPLACED: &[(&str, &str)] = &[
 ];
 
 /// What to do about such a setting if no other replaces it.
-fn remedy(name: &str) -> Option<&'static str> {
+fn remedy(name: &str, role: &str) -> Option<&'static str> {
+    let is_share = role == Role::ShareConsumer.to_string();
     Some(match name {
+        "auto.offset.reset"
+        | "isolation.level"
+        | "session.timeout.ms"
+        | "heartbeat.interval.ms"
+            if is_share =>
+        {
+            "remove it: the group has this setting with the prefix `share.`, for `corelog config \
+             set --group`"
+        }
+        "enable.auto.commit" | "share.acknowledgement.mode" | "share.acquire.mode" if is_share => {
+            "remove it: a record is acquired for a handler, and acknowledged by its result"
+        }
         "session.timeout.ms" => {
             "remove it: the broker sets it, by `group.consumer.session.timeout.ms`"
         }
@@ -95,8 +109,8 @@ fn remedy(name: &str) -> Option<&'static str> {
 }
 
 /// Returns a suffix that names the replacement, or a known key that is similar.
-fn meant(name: &str, known: &str) -> String {
-    if let Some(remedy) = remedy(name) {
+fn meant(name: &str, role: &str, known: &str) -> String {
+    if let Some(remedy) = remedy(name, role) {
         return format!("; {remedy}");
     }
     let replacement = REPLACED.iter().find(|it| it.0 == name).map(|it| it.1);

@@ -130,13 +130,14 @@ impl GroupError {
     }
 }
 
-/// Why [`GroupConsumer::run_until`](crate::GroupConsumer::run_until) ended early. The consumer can
-/// be run again.
+/// Why [`GroupConsumer::run_until`](crate::GroupConsumer::run_until) or
+/// [`ShareConsumer::run_until`](crate::ShareConsumer::run_until) ended early. The consumer can be
+/// run again.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum RunError {
-    /// A handler failed or took too long. Its record is not committed, so the next run reaches it
-    /// again.
+    /// A handler failed or took too long. Its record is neither committed nor accepted, so a later
+    /// run gets it again.
     #[error("{partition}: the record at offset {offset} was not processed: {source}")]
     #[non_exhaustive]
     Handler {
@@ -147,7 +148,7 @@ pub enum RunError {
         /// What the handler returned.
         source: Box<dyn StdError + Send + Sync>,
     },
-    /// The records cannot be read, or the last commit failed.
+    /// The records cannot be read, or the last commit or acknowledgement failed.
     #[error(transparent)]
     Group(#[from] GroupError),
 }

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use tracing::warn;
+use tracing::{Instrument, debug_span};
 
 use super::callbacks::Callback;
 use super::commits::{self, Outcome, wait_for};
@@ -47,10 +48,11 @@ pub(super) struct Revocation {
 impl Member {
     pub(super) fn start(shared: Arc<Shared>, reader: Consumer) -> Self {
         let background = &shared.background;
+        let span = debug_span!(parent: None, "group_member", group = shared.settings.group_id);
         let tasks = [
-            background.spawn(heartbeats::run(Arc::clone(&shared))),
-            background.spawn(start_offsets::run(Arc::clone(&shared))),
-            background.spawn(commits::run(Arc::clone(&shared))),
+            background.spawn(heartbeats::run(Arc::clone(&shared)).instrument(span.clone())),
+            background.spawn(start_offsets::run(Arc::clone(&shared)).instrument(span.clone())),
+            background.spawn(commits::run(Arc::clone(&shared)).instrument(span)),
         ];
         Self {
             changes: shared.watch(),

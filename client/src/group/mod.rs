@@ -46,7 +46,7 @@ pub use unfinished::Progress;
 use crate::background;
 use crate::cluster::Cluster;
 use crate::config::{ClientConfig, GroupSettings};
-use crate::consumer::{Consumer, ConsumerBatch, ConsumerRecords, SeekTo};
+use crate::consumer::{Consumer, ConsumerBatch, ConsumerMetrics, ConsumerRecords, SeekTo};
 use crate::error::{ConnectError, GroupError};
 use crate::record::{ConsumerRecord, TopicPartition};
 use callbacks::{Callback, Callbacks};
@@ -422,6 +422,12 @@ impl GroupConsumer {
     /// The partition is not assigned.
     pub fn position(&self, partition: &TopicPartition) -> Result<Option<Offset>, GroupError> {
         Ok(self.member.reader.position(partition)?)
+    }
+
+    /// Returns a handle to this consumer's metrics, which has the lag without a request.
+    #[must_use]
+    pub fn metrics(&self) -> ConsumerMetrics {
+        self.member.reader.metrics()
     }
 
     /// Queries the leader for the end offset, and returns its distance from the position. `None`

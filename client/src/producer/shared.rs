@@ -9,6 +9,7 @@ use corelog_protocol::{PartitionIndex, TopicId};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
+use tracing::{Instrument, debug_span};
 
 use super::accumulator::{Accumulator, Route};
 use super::clock::LingerQueue;
@@ -427,7 +428,9 @@ impl Shared {
     }
 
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
-        self.runtime.spawn(task).abort_handle()
+        let client_id = &self.settings.connection.client_id;
+        let span = debug_span!(parent: None, "producer", client_id);
+        self.runtime.spawn(task.instrument(span)).abort_handle()
     }
 
     pub(super) fn keep_task(&self, task: AbortHandle) {

@@ -16,7 +16,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tracing::warn;
+use tracing::{Instrument, warn};
 
 pub use output::Output;
 
@@ -25,6 +25,7 @@ use crate::config::{BackoffSettings, ClientConfig, TransformSettings};
 use crate::consumer::SeekTo;
 use crate::error::{ConfigError, ConnectError, Remedy, TransactionError, TransformError};
 use crate::group::{CommittedOffset, GroupConsumer};
+use crate::handler;
 use crate::producer::Producer;
 use crate::record::{ConsumerRecord, TopicPartition};
 
@@ -147,6 +148,10 @@ impl Transform {
     /// After it returns or is cancelled, another call resumes from the committed offsets. Like any
     /// group member, a transform that does not run for `max.poll.interval.ms` loses its partitions.
     ///
+    /// In a task for `tokio::spawn`, write the function as `async move |record, output|`, and let
+    /// it own what it uses: a `String` or an `Arc`, but no reference. Otherwise the compiler reports
+    /// that an implementation is "not general enough".
+    ///
     /// # Errors
     /// The function fails, the producer is fenced, a broker outage outlasts the timeouts, an output
     /// record can never be written, or ten consecutive transactions fail after processing records.
@@ -262,7 +267,8 @@ impl Transform {
         self.has_processed = true;
         let partition = TopicPartition::new(record.topic.clone(), record.partition);
         let offset = record.offset;
-        let returned = function(record, &self.output).await;
+        let span = handler::span_of(&record);
+        let returned = function(record, &self.output).instrument(span).await;
         let source = match (returned, self.output.record_error.take()) {
             (Ok(()), None) => return Ok(()),
             (Ok(()), Some(record_error)) => record_error.into(),

@@ -653,3 +653,21 @@ async fn a_partition_that_was_just_added_can_be_assigned_at_once() {
         .unwrap();
     assert_eq!(consumer.assignment(), [partition(0), partition(2)]);
 }
+
+#[tokio::test]
+async fn metrics_have_the_lag_of_what_was_not_polled() {
+    for mode in MODES {
+        let broker = FakeBroker::start(&[("orders", 1)]).await;
+        fill(&broker, 0, 0..30).await;
+        let config = config(&broker, mode).set("max.poll.records", 1);
+        let mut consumer = Consumer::new(&config).await.unwrap();
+        let metrics = consumer.metrics();
+        consumer.assign(&[partition(0)]).await.unwrap();
+        for lag in (0..30).rev() {
+            assert_eq!(consumer.poll(LONG).await.unwrap().len(), 1);
+            assert_eq!(metrics.max_lag(), Some(lag), "{mode}: {metrics:?}");
+        }
+        assert_eq!(metrics.received_records(), 30);
+        assert!(metrics.received_bytes() > 30, "{metrics:?}");
+    }
+}

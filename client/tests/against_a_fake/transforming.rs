@@ -294,3 +294,26 @@ async fn a_transform_runs_in_a_task_of_its_own() {
     task.abort();
     assert_eq!(committed(&broker, "bills", 0), ["0", "1", "2", "3", "4"]);
 }
+
+#[tokio::test]
+async fn a_transform_can_be_spawned() {
+    let broker = broker().await;
+    let mut transform = transform(&broker, 0).await;
+    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+    let running = tokio::spawn(async move {
+        let (stop, topic, mut seen) = (async { drop(stopped.await) }, "bills".to_owned(), 0);
+        let run = transform.run_until(stop, async move |_, output| {
+            seen += 1;
+            let bill = ProducerRecord::to(&topic).value(seen.to_string());
+            Ok(output.send(bill).await?)
+        });
+        run.await?;
+        transform.close().await
+    });
+    broker
+        .until(|it| it.group.committed.get(&0) == Some(&5))
+        .await;
+    drop(stop);
+    running.await.unwrap().unwrap();
+    assert_eq!(committed(&broker, "bills", 0), ["1", "2", "3", "4", "5"]);
+}

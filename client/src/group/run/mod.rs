@@ -13,11 +13,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use tokio::time::Instant;
-use tokio::time::error::Elapsed;
 use tracing::warn;
 
 pub use concurrency::Concurrency;
@@ -25,8 +24,9 @@ pub use concurrency::Concurrency;
 use super::GroupConsumer;
 use super::polling::RevokeWhen;
 use super::shared::Shared;
-use crate::consumer::{SeekTo, YIELD_INTERVAL};
+use crate::consumer::SeekTo;
 use crate::error::{GroupError, RunError};
+use crate::handler::{self, HandlerResult, YieldTimer};
 use crate::record::{ConsumerRecord, TopicPartition};
 use queue::{Queue, Started, partition_of};
 
@@ -34,8 +34,6 @@ use queue::{Queue, Started, partition_of};
 /// and at least `UNCOMMITTABLE_RECORDS_MIN`.
 const UNCOMMITTABLE_RECORDS_PER_HANDLER: u64 = 10;
 const UNCOMMITTABLE_RECORDS_MIN: u64 = 10_000;
-
-type HandlerResult = Result<(), Box<dyn Error + Send + Sync>>;
 
 impl GroupConsumer {
     /// Calls `handler` for each record at least once, for many records at a time, until `stop`
@@ -89,17 +87,17 @@ impl GroupConsumer {
         let mut stop = pin!(stop);
         let mut run = Run::begin(self, concurrency);
         let time_limit = run.shared.settings.max_poll_interval;
-        let mut running = FuturesUnordered::new();
+        let (mut running, mut timer) = (FuturesUnordered::new(), YieldTimer::new());
         loop {
-            run.yield_when_due().await;
+            timer.yield_when_due().await;
             if run.has_lost_partitions() {
                 running.clear();
             }
             while running.len() < concurrency.limit
                 && let Some((started, record)) = run.next_record()
             {
-                let handled = tokio::time::timeout(time_limit, handler(record));
-                running.push(async move { (started, handled.await) });
+                let handled = handler::call(&mut handler, record, time_limit);
+                running.push(handled.map(move |result| (started, result)));
             }
             if run.drain_ends.is_some() && running.is_empty() {
                 match run.end_drain().await {
@@ -130,7 +128,6 @@ struct Run<'a> {
     drain_ends: Option<Instant>,
     /// Set once the run is to return.
     result: Option<Result<(), RunError>>,
-    next_yield: Instant,
     /// The member's `auto_commit` and `awaits_marks` before the run.
     outside: (bool, bool),
 }
@@ -148,19 +145,10 @@ impl<'a> Run<'a> {
             paused: HashSet::new(),
             drain_ends: None,
             result: None,
-            next_yield: Instant::now() + YIELD_INTERVAL,
             outside,
         };
         run.rewind();
         run
-    }
-
-    /// Handlers that never wait would starve the thread's other tasks, and a signal in `stop`.
-    async fn yield_when_due(&mut self) {
-        if Instant::now() >= self.next_yield {
-            tokio::task::yield_now().await;
-            self.next_yield = Instant::now() + YIELD_INTERVAL;
-        }
     }
 
     /// Drops the waiting records if another member may have their partitions by now.
@@ -231,11 +219,7 @@ impl<'a> Run<'a> {
             || used.bytes * factor > u64::from(bytes)
     }
 
-    fn finish(&mut self, started: Started, result: Result<HandlerResult, Elapsed>) {
-        let result = result.unwrap_or_else(|_| {
-            let limit = self.shared.settings.max_poll_interval.as_millis();
-            Err(format!("its handler took longer than max.poll.interval.ms = {limit}").into())
-        });
+    fn finish(&mut self, started: Started, result: HandlerResult) {
         if let Err(source) = result {
             self.queue.clear();
             return self.end(Err(RunError::Handler {

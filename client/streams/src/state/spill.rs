@@ -6,8 +6,7 @@ use std::cell::Cell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::fs::File;
-use std::io;
-use std::os::unix::fs::FileExt;
+use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 
 use bytes::{Buf, BufMut, Bytes};
@@ -119,9 +118,15 @@ impl Spill {
         })
     }
 
+    /// Only Unix has `pread`.
+    fn at(&self, position: u64) -> io::Result<&File> {
+        (&self.file).seek(SeekFrom::Start(position))?;
+        Ok(&self.file)
+    }
+
     fn write(&mut self, bytes: &[u8]) -> io::Result<Block> {
         let position = self.length;
-        self.file.write_all_at(bytes, position)?;
+        self.at(position)?.write_all(bytes)?;
         self.length += bytes.len() as u64;
         Ok(Block {
             position,
@@ -132,7 +137,7 @@ impl Spill {
 
     fn read(&self, block: &Block) -> io::Result<Bytes> {
         let mut bytes = vec![0; block.length];
-        self.file.read_exact_at(&mut bytes, block.position)?;
+        self.at(block.position)?.read_exact(&mut bytes)?;
         if crc32c::crc32c(&bytes) != block.checksum {
             return Err(io::Error::other("the disk has damaged a temporary file"));
         }
@@ -162,7 +167,7 @@ mod tests {
         changes.insert(table, b"key", Some(b"value"));
         let mut spill = Spill::create(&std::env::temp_dir())?;
         spill.add(&changes)?;
-        spill.file.write_all_at(b"?", spill.length - 1)?;
+        spill.at(spill.length - 1)?.write_all(b"?")?;
         let failure = Cell::new(None);
         assert_eq!(spill.merged(&spill.tables[&table], &failure).count(), 0);
         assert!(failure.take().is_some());

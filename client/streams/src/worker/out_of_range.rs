@@ -23,7 +23,7 @@ impl Worker {
                 position,
                 end_offset,
             } => Err(self.truncated(partition, position, end_offset)),
-            error => Err(error.into()),
+            error => StreamsError::from(error).back_off().await,
         }
     }
 

@@ -1,8 +1,8 @@
 //! Moves fetched batches into the tasks' queues.
 //!
 //! A worker polls when a task has run out of input, and otherwise only once a tick. So the
-//! consumer's own bounded buffer is the usual backpressure, and pausing a partition, which discards
-//! the responses in flight, stays rare.
+//! consumer's own bounded buffer is the usual backpressure, and pausing a partition, which ends its
+//! shard's subscription, stays rare.
 
 use std::time::Duration;
 
