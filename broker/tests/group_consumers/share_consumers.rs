@@ -6,8 +6,8 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use corelog_client::{
-    ClientConfig, ConsumerRecord, ErrorCode, GroupError, NotAccepted, Offset, Producer,
-    ProducerRecord, RunError, ShareConsumer,
+    ClientConfig, ConfigChange, ConsumerRecord, ErrorCode, GroupError, NotAccepted, Offset,
+    Producer, ProducerRecord, RunError, ShareConsumer,
 };
 use tokio::sync::{Barrier, Notify, watch};
 
@@ -184,6 +184,53 @@ async fn a_failing_handler_ends_the_run_and_loses_no_job() {
     assert_eq!(queue.described().await, (0, 50));
     queue.work(50, 4).await.unwrap();
     assert_eq!(queue.deliveries(), [1; 50]);
+}
+
+/// Scenario: the member has locked a job of each shard when its only handler fails.
+#[tokio::test]
+async fn a_failing_job_uses_up_no_delivery_of_the_jobs_that_wait() {
+    let queue = Queue::start(8, 60, "").await;
+    let consumer = queue.consumer().await;
+    let acquired = || {
+        queue
+            .fixture
+            .metrics()
+            .total("corelog_share_records_acquired_total")
+    };
+    for _ in 0..3 {
+        let handler = async |record| {
+            count(&queue.handled, &record);
+            until(|| acquired() >= 2.0);
+            Err("no database".into())
+        };
+        consumer.run_until(pending(), 1, handler).await.unwrap_err();
+    }
+    assert_eq!(
+        acquired(),
+        f64::from(queue.deliveries().iter().sum::<u32>())
+    );
+}
+
+#[tokio::test]
+async fn all_shards_are_served_if_the_group_forbids_renewals() {
+    let queue = Queue::start(8, 40, "group.share.record.lock.duration.ms = 3000").await;
+    let change = ConfigChange {
+        name: "share.renew.acknowledge.enable".to_owned(),
+        value: Some("false".to_owned()),
+    };
+    let admin = queue.fixture.admin().await;
+    admin.alter_group_configs(GROUP, &[change]).await.unwrap();
+    let refused = "error=\"INVALID_RECORD_STATE\"";
+    let refusals =
+        || (queue.fixture.metrics()).sum_or_zero("corelog_request_errors_total", refused);
+    let handler = async |record| {
+        until(|| refusals() > 0.0);
+        accept(&queue.handled, &record)
+    };
+    let (consumer, stop) = (queue.consumer().await, until_handled(&queue.handled, 40));
+    // On a slow machine, the last locks may expire.
+    drop(consumer.run_until(stop, 1, handler).await);
+    assert_eq!(queue.deliveries().len(), 40);
 }
 
 #[tokio::test]

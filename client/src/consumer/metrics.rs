@@ -16,7 +16,10 @@ pub struct ConsumerMetrics {
     counters: Arc<Counters>,
     /// Does not keep the consumer's connections open.
     consumer: Weak<Shared>,
+    first_unfinished: Option<Arc<FirstUnfinished>>,
 }
+
+type FirstUnfinished = dyn Fn(&TopicPartition) -> Option<Offset> + Send + Sync;
 
 #[derive(Default)]
 pub(super) struct Counters {
@@ -30,7 +33,9 @@ pub(super) struct Counters {
 pub struct PartitionMetrics {
     /// The partition.
     pub partition: TopicPartition,
-    /// The offset of the next record that a poll returns; `None` while it is being looked up.
+    /// The offset of the first record that a handler has not finished, or that awaits its
+    /// [mark](crate::Progress). Otherwise that of the next record that a poll returns. `None` while it
+    /// is being looked up.
     pub position: Option<Offset>,
     /// See [`Consumer::known_end_offset`](crate::Consumer::known_end_offset).
     pub end_offset: Option<Offset>,
@@ -41,6 +46,16 @@ impl ConsumerMetrics {
         Self {
             counters: Arc::clone(&shared.counters),
             consumer: Arc::downgrade(shared),
+            first_unfinished: None,
+        }
+    }
+
+    /// Counts polled records as lag until the application has finished them.
+    pub(crate) fn until_finished(self, first_unfinished: Arc<FirstUnfinished>) -> Self {
+        let first_unfinished = Some(first_unfinished);
+        Self {
+            first_unfinished,
+            ..self
         }
     }
 
@@ -69,7 +84,14 @@ impl ConsumerMetrics {
             end_offset: assignment.known_end(&partition),
             partition,
         });
-        metrics.collect()
+        let mut metrics = Vec::from_iter(metrics);
+        drop(assignment);
+        if let Some(first_unfinished) = &self.first_unfinished {
+            for it in &mut metrics {
+                it.position = first_unfinished(&it.partition).or(it.position);
+            }
+        }
+        metrics
     }
 
     /// The largest [lag](PartitionMetrics::lag) that is known, like Kafka's `records-lag-max`.

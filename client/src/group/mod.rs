@@ -427,7 +427,10 @@ impl GroupConsumer {
     /// Returns a handle to this consumer's metrics, which has the lag without a request.
     #[must_use]
     pub fn metrics(&self) -> ConsumerMetrics {
-        self.member.reader.metrics()
+        let shared = Arc::downgrade(&self.member.shared);
+        let first_unfinished =
+            move |it: &TopicPartition| Some(shared.upgrade()?.unfinished().first(it)?.offset);
+        (self.member.reader.metrics()).until_finished(Arc::new(first_unfinished))
     }
 
     /// Queries the leader for the end offset, and returns its distance from the position. `None`

@@ -115,7 +115,7 @@ impl Locks {
         self.limit = Some((sent.len() / 2).max(1));
         match (sent, sent.first().and_then(|it| self.held.get_mut(&it.id))) {
             // The group may only forbid renewals.
-            ([due], Some(lock)) if due.kind == AcknowledgeType::Renew => {
+            ([due], Some(lock)) if due.is_renewal() => {
                 lock.renew_at = None;
                 false
             }
@@ -133,6 +133,12 @@ impl Locks {
             !is_lost
         });
         has_lost_result
+    }
+}
+
+impl Due {
+    pub(super) fn is_renewal(&self) -> bool {
+        self.kind == AcknowledgeType::Renew
     }
 }
 

@@ -137,15 +137,17 @@ impl ShareConsumer {
     /// - **Fetching ahead.** The consumer asks for the records that its free handlers can take, and
     ///   for as many more as it has handled in the last half second. While it wants any, it asks each
     ///   shard for at least one.
-    /// - **Stopping** waits for the running handlers and for their acknowledgements. Records that
-    ///   were fetched ahead are still started for ten seconds.
-    /// - **Cancelling** this call releases its unfinished records, which counts as a delivery.
+    /// - **Stopping** handles all records that were fetched, and waits for their acknowledgements.
+    ///   With a `limit` below the number of shards, that can take as long as several jobs.
+    /// - **Cancelling** this call releases its unfinished records at once. That counts as a
+    ///   delivery, even for a record that no handler has seen.
     /// - **Threads.** The handlers share the caller's task. One that computes much should spawn its
     ///   work and await it.
     ///
     /// # Errors
-    /// [`RunError::Handler`] if a handler fails, or takes longer than `max.poll.interval.ms`. No
-    /// further handler starts, and the running ones are awaited. [`RunError::Group`] after an error
+    /// [`RunError::Handler`] if a handler fails, or takes longer than `max.poll.interval.ms`. The
+    /// run then ends as after a stop. Wait before the next one, which delivers the failed records
+    /// again. [`RunError::Group`] after an error
     /// that is not retriable, such as a denial, or if an acknowledgement fails after the stop. One
     /// that fails earlier is logged as a warning. The consumer can be run again.
     pub async fn run_until<F>(
@@ -173,7 +175,7 @@ impl ShareConsumer {
             }
             tokio::select! {
                 biased;
-                () = &mut stop, if !run.is_stopped() => run.stop(),
+                () = &mut stop, if !run.is_stopped() => run.stop(Ok(())),
                 Some((started, result)) = running.next() => run.finish(started, result),
                 () = run.changed() => {}
             }

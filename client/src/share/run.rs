@@ -1,7 +1,6 @@
 //! The part of a run that does not depend on the handler's type.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::AcknowledgeType;
@@ -16,14 +15,12 @@ use crate::error::RunError;
 use crate::handler::HandlerResult;
 use crate::record::{ConsumerRecord, TopicPartition};
 
-/// For how long after a stop the waiting records still start. Releasing one uses up a delivery.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
-
 pub(super) struct Run {
     shared: Arc<Shared>,
     member: JoinHandle<()>,
-    /// No handler starts after this time.
-    drain_ends: Option<Instant>,
+    /// Set once the run only handles what it has fetched. Releasing those records would use up one of
+    /// their deliveries, and after a few runs they would be rejected without any handler's call.
+    result: Option<Result<(), RunError>>,
 }
 
 /// A record that a handler has.
@@ -42,13 +39,13 @@ impl Run {
         Self {
             member: consumer.background.spawn(member),
             shared,
-            drain_ends: None,
+            result: None,
         }
     }
 
     pub(super) fn next_record(&self) -> Option<(Started, ConsumerRecord)> {
         let (mut state, at) = (self.shared.state(), Instant::now());
-        if state.error.is_some() || self.drain_ends.is_some_and(|end| at >= end) {
+        if state.phase == Phase::Closing {
             return None;
         }
         let waiting = state.waiting_records();
@@ -67,30 +64,36 @@ impl Run {
     }
 
     pub(super) fn is_stopped(&self) -> bool {
-        self.drain_ends.is_some()
+        self.result.is_some()
     }
 
     /// Whether another record may start later. Also shows the background thread that the caller's
     /// task still runs.
     pub(super) fn expects_records(&self) -> bool {
-        let (mut state, now) = (self.shared.state(), Instant::now());
-        state.active_at = now;
-        let has_records = state.fetches > 0 || state.waiting_records() > 0;
-        state.error.is_none() && self.drain_ends.is_none_or(|end| now < end && has_records)
+        let mut state = self.shared.state();
+        state.active_at = Instant::now();
+        match state.phase {
+            Phase::Fetching => true,
+            Phase::Draining => state.fetches > 0 || state.waiting_records() > 0,
+            Phase::Closing => false,
+        }
     }
 
     /// Resolves when there may be something to do, and often enough to count as active.
     pub(super) async fn changed(&self) {
-        let interval = (self.shared.settings.max_poll_interval / 4).min(Duration::from_secs(1));
+        let interval = self.shared.settings.max_poll_interval / 4;
         drop(tokio::time::timeout(interval, self.shared.wake_run.notified()).await);
     }
 
-    pub(super) fn stop(&mut self) {
-        self.drain_ends = Some(Instant::now() + DRAIN_TIMEOUT);
+    /// The first error is the run's result.
+    pub(super) fn stop(&mut self, result: Result<(), RunError>) {
+        if !matches!(self.result, Some(Err(_))) {
+            self.result = Some(result);
+        }
         self.shared.enter(Phase::Draining);
     }
 
-    pub(super) fn finish(&self, started: Started, result: HandlerResult) {
+    pub(super) fn finish(&mut self, started: Started, result: HandlerResult) {
         let outcome = match result.map_err(|error| error.downcast::<NotAccepted>()) {
             Ok(()) => AcknowledgeType::Accept,
             Err(Ok(wanted)) => match *wanted {
@@ -98,11 +101,11 @@ impl Run {
                 NotAccepted::Reject => AcknowledgeType::Reject,
             },
             Err(Err(source)) => {
-                self.shared.fail(RunError::Handler {
+                self.stop(Err(RunError::Handler {
                     partition: started.partition,
                     offset: started.ticket.id.offset,
                     source,
-                });
+                }));
                 AcknowledgeType::Release
             }
         };
@@ -124,8 +127,9 @@ impl Run {
                 std::panic::resume_unwind(error.into_panic());
             }
             let mut state = self.shared.state();
-            let unconfirmed = state.unconfirmed.take().map(RunError::from);
-            state.error.take().or(unconfirmed).map_or(Ok(()), Err)
+            let failure = state.error.take().or(state.unconfirmed.take());
+            let result = self.result.take().unwrap_or(Ok(()));
+            result.and(failure.map_or(Ok(()), |it| Err(it.into())))
         })
     }
 }

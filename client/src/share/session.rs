@@ -26,7 +26,8 @@ use crate::record::TopicPartition;
 const OPENING_EPOCH: i32 = ShareFetchRequest::OPENING_EPOCH;
 const CLOSING_EPOCH: i32 = ShareFetchRequest::CLOSING_EPOCH;
 
-/// The longest that a fetch waits while its session holds records, whose acknowledgements wait too.
+/// The longest that a fetch waits while its session holds records, whose acknowledgements wait too,
+/// or while other sessions wait for their turn.
 const MAX_WAIT_WITH_LOCKS: Duration = Duration::from_millis(100);
 
 struct Session<'a> {
@@ -75,6 +76,7 @@ pub(super) async fn run(shared: Arc<Shared>, node: Node) {
         if request.max_records > 0 {
             shared.state().fetches -= 1;
             shared.wake_run.notify_one();
+            shared.changed();
         }
         if is_served {
             backoff.reset();
@@ -96,7 +98,7 @@ impl Session<'_> {
             (request.max_records, request.max_bytes) = state.wanted_from(self.node, now);
             state.fetches += usize::from(request.max_records > 0);
         }
-        let is_closing = state.phase == Phase::Closing;
+        let (is_closing, takes_turns) = (state.phase == Phase::Closing, state.takes_turns());
         let locks = state.locks(self.node);
         let due = locks.due((!is_closing).then_some(now));
         request.session_epoch = self.epoch;
@@ -109,7 +111,7 @@ impl Session<'_> {
                 _ => return Step::Wait(locks.next_renewal()),
             }
         }
-        let max_wait = match locks.is_empty() {
+        let max_wait = match locks.is_empty() && !takes_turns {
             true => settings.fetch_max_wait,
             false => settings.fetch_max_wait.min(MAX_WAIT_WITH_LOCKS),
         };
@@ -199,6 +201,19 @@ impl Session<'_> {
 
     fn take_acknowledged(&self, result: &ShareFetchPartition, sent: &[Due], renew_at: Instant) {
         let (code, mut state) = (result.acknowledge_error, self.shared.state());
+        let has_renewal = sent.iter().any(Due::is_renewal);
+        let is_refused = has_renewal && code == ErrorCode::InvalidRecordState && sent.len() == 1;
+        let was_refused = state.takes_turns();
+        if is_refused || (has_renewal && code == ErrorCode::None) {
+            state.set_renewable(!is_refused);
+        }
+        if is_refused && !was_refused {
+            warn!(
+                reason = result.acknowledge_error_message,
+                "a lock was not renewed: a job that outlasts the group's \
+                 share.record.lock.duration.ms is repeated, and finally rejected"
+            );
+        }
         let locks = state.locks(self.node);
         let has_lost_result = match code {
             ErrorCode::None => return locks.confirm(sent, renew_at),

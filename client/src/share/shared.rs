@@ -13,7 +13,7 @@ use super::ShareConsumer;
 use super::locks::{Locks, RecordId};
 use crate::cluster::{Cluster, Node};
 use crate::config::ShareSettings;
-use crate::error::{GroupError, RunError};
+use crate::error::GroupError;
 use crate::record::ConsumerRecord;
 
 /// The consumer fetches ahead as many records as it has handled within this time. Quick jobs then
@@ -45,8 +45,8 @@ pub(super) enum Phase {
 
 pub(super) struct State {
     pub(super) phase: Phase,
-    /// The first error is the run's result.
-    pub(super) error: Option<RunError>,
+    /// The first error that is not retriable.
+    pub(super) error: Option<GroupError>,
     /// Why an acknowledgement failed while the run was ending.
     pub(super) unconfirmed: Option<GroupError>,
     /// When the caller's task last ran.
@@ -58,6 +58,9 @@ pub(super) struct State {
     pub(super) stale_version: u64,
     /// The requests in flight that may acquire records.
     pub(super) fetches: usize,
+    /// Set from a refused renewal to the next successful one. Waiting records may then lose their
+    /// locks, so for slow jobs the shards are asked in turn, and this counts the turns.
+    turn: Option<usize>,
     /// The shards whose last fetch had records.
     backlogs: HashSet<Node>,
     locks: HashMap<Node, Locks>,
@@ -91,6 +94,7 @@ impl Shared {
             topic_names: HashMap::new(),
             stale_version: 0,
             fetches: 0,
+            turn: None,
             backlogs: HashSet::new(),
             locks: HashMap::new(),
             waiting: VecDeque::new(),
@@ -139,8 +143,8 @@ impl Shared {
         drop(self.phase.subscribe().wait_for(|it| *it >= phase).await);
     }
 
-    pub(super) fn fail(&self, error: impl Into<RunError>) {
-        self.state().error.get_or_insert(error.into());
+    pub(super) fn fail(&self, error: GroupError) {
+        self.state().error.get_or_insert(error);
         self.enter(Phase::Draining);
     }
 
@@ -177,8 +181,15 @@ impl State {
         let records = self.limit.saturating_add(ahead).saturating_sub(held);
         let bytes = self.max_bytes.saturating_sub(self.waiting_bytes);
         // The broker sends whole batches, however few of their records are wanted.
-        if records < ahead / 2 || bytes == 0 {
+        if records < (ahead / 2).max(1) || bytes == 0 {
             return (0, 0);
+        }
+        if let Some(turn) = self.turn.as_mut().filter(|_| ahead == 0) {
+            let place = self.routes.keys().filter(|it| **it < node).count();
+            if self.fetches > 0 || place != *turn % self.routes.len() {
+                return (0, 0);
+            }
+            *turn = place + 1;
         }
         self.backlogs.retain(|it| self.routes.contains_key(it));
         let shards = match self.backlogs.contains(&node) {
@@ -187,6 +198,14 @@ impl State {
         };
         let part = |all: usize| u32::try_from(all.div_ceil(shards)).unwrap_or(u32::MAX);
         (part(records).min(self.max_poll_records as u32), part(bytes))
+    }
+
+    pub(super) fn takes_turns(&self) -> bool {
+        self.turn.is_some()
+    }
+
+    pub(super) fn set_renewable(&mut self, is_renewable: bool) {
+        self.turn = (!is_renewable).then(|| self.turn.unwrap_or(0));
     }
 
     pub(super) fn set_backlog(&mut self, node: Node, has_records: bool) {

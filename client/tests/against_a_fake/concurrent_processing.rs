@@ -88,6 +88,8 @@ async fn only_the_records_before_the_first_unmarked_one_are_committed() {
             .for_each(|it| progress.mark_done(&records[*it]));
         tokio::spawn(progress.commit()).await.unwrap().unwrap();
         assert_eq!(committed(&broker, 0), Some(expected));
+        let position = consumer.metrics().partitions()[0].position;
+        assert_eq!(position, Some(Offset::new(expected)));
     }
     progress.mark_done(&records[5]);
     consumer.close().await.unwrap();
