@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use corelog_client::{
     Admin, ClientConfig, Concurrency, Deliveries, GroupConsumer, NewTopic, Producer, ProducerRecord,
 };
@@ -175,10 +175,13 @@ fn consume_by_rival(config: &rdkafka::ClientConfig, topic: &str) -> Result<()> {
     config.set("group.id", random_name());
     let consumer: BaseConsumer = config.set("auto.offset.reset", "earliest").create()?;
     consumer.subscribe(&[topic])?;
-    let mut bytes = 0;
+    let (mut bytes, start) = (0, Instant::now());
     while bytes < RECORDS as usize * VALUE.len() {
-        let record = consumer.poll(TIMEOUT).context("no record came")??;
-        bytes += record.payload().map_or(0, <[u8]>::len);
+        // A poll also ends after an event, such as a rebalance.
+        match consumer.poll(TIMEOUT) {
+            Some(record) => bytes += record?.payload().map_or(0, <[u8]>::len),
+            None => ensure!(start.elapsed() < 5 * TIMEOUT, "the rival lacks records"),
+        }
     }
     Ok(())
 }
