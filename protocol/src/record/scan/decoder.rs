@@ -4,7 +4,7 @@ use zstd::zstd_safe::{self, DCtx, DParameter, InBuffer, OutBuffer, ResetDirectiv
 
 use super::gzip::GzipReader;
 use super::lz4::Lz4Reader;
-use super::{STEP_BYTES, ScanError, ScanRules};
+use super::{STEP_BYTES, ScanError, ScanRules, zstd_frame};
 use crate::Compression;
 use crate::record::compression::{
     XERIAL_HEADER, XERIAL_MAGIC_BYTES, check_zstd_magic, snappy_output_bytes, take_xerial_block,
@@ -46,6 +46,8 @@ enum Codec<'a> {
     Zstd {
         context: &'a mut DCtx<'static>,
         is_in_frame: bool,
+        /// The output that the current frame still owes, if it declares its size.
+        bytes_left: Option<u64>,
     },
 }
 
@@ -81,6 +83,7 @@ impl<'a> Decoder<'a> {
                 Codec::Zstd {
                     context,
                     is_in_frame: false,
+                    bytes_left: None,
                 }
             }
         };
@@ -130,9 +133,11 @@ impl<'a> Decoder<'a> {
             Codec::Zstd {
                 context,
                 is_in_frame,
+                bytes_left,
             } => {
                 if !*is_in_frame {
                     check_zstd_magic(input)?;
+                    *bytes_left = zstd_frame::check_blocks(input)?;
                 }
                 let mut from = InBuffer::around(&input[..input.len().min(STEP_BYTES)]);
                 let mut to = OutBuffer::around(output(buffer, STEP_BYTES));
@@ -141,6 +146,12 @@ impl<'a> Decoder<'a> {
                 if *is_in_frame && from.pos() + to.pos() == 0 {
                     return Err(ScanError::Framing(
                         "zstd: the compressed bytes end within the frame",
+                    ));
+                }
+                *bytes_left = bytes_left.map(|it| it.wrapping_sub(to.pos() as u64));
+                if !*is_in_frame && bytes_left.is_some_and(|it| it != 0) {
+                    return Err(ScanError::Framing(
+                        "zstd: a frame has not the size that it declares",
                     ));
                 }
                 *input = &input[from.pos()..];

@@ -10,6 +10,7 @@ mod parser;
 mod partial_record;
 #[cfg(test)]
 mod tests;
+mod zstd_frame;
 
 use std::ops::Range;
 

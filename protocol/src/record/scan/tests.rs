@@ -278,3 +278,23 @@ fn legacy_zstd_frames_are_refused_in_every_position() {
         }
     }
 }
+
+#[test]
+fn zstd_frames_that_only_a_streaming_decoder_reads_are_refused() {
+    let plain = plain_batch(&mut StdRng::seed_from_u64(0), 0..4);
+    let records = view(&plain).records_bytes();
+    let raw_block = [&(records.len() as u32 * 8).to_le_bytes()[..3], records].concat();
+    let (no_size, wrong_size) = (&b"\x00\x58"[..], &b"\x80\x58\x00\x00\x10\x00"[..]);
+    let (empty_compressed, empty_last) = (&b"\x04\0\0"[..], &b"\x01\0\0"[..]);
+    for (header, extra, is_valid) in [
+        (no_size, &[][..], true),
+        (no_size, empty_compressed, false),
+        (wrong_size, &[][..], false),
+    ] {
+        let frame = [b"\x28\xB5\x2F\xFD", header, extra, &raw_block, empty_last].concat();
+        let batch = with_records(&plain, Zstd, &frame);
+        let found = scanned(&batch, strict(), &mut DecoderMemory::default()).ok();
+        assert_eq!(found.is_some(), is_valid, "{frame:x?}");
+        assert_eq!(found, consumed(&batch), "{frame:x?}");
+    }
+}
