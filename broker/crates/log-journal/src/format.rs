@@ -362,7 +362,7 @@ impl EntryHeader {
         }
     }
 
-    /// The inverse of [`EntryHeader::into_copy`].
+    /// The inverse of `EntryHeader::into_copy`.
     pub fn out_of_copy(self) -> (EntryHeader, u64) {
         let log_start = Offset::ZERO;
         let first_group = self.log_start.get().cast_unsigned();

@@ -10,7 +10,7 @@ use corelog_protocol::{BrokerId, LeaderEpoch, Offset};
 use super::{OffsetRanges, PartitionLog};
 use crate::ReadError;
 
-/// The file in a partition's directory that stores [`Completeness::lost`].
+/// The file in a partition's directory that stores `Completeness::lost`.
 pub const LOST_OFFSETS: &str = "lost-offsets";
 
 #[derive(Default)]
@@ -51,7 +51,7 @@ impl Completeness {
     }
 }
 
-/// How a log came to be, which tells whether [`Completeness::lost`] names all that it lacks.
+/// How a log came to be, which tells whether `Completeness::lost` names all that it lacks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Provenance {
     /// Nothing shows that anything but this broker's appends made it.

@@ -249,7 +249,7 @@ async fn read(storage: &Storage, segment: &Segment) -> Result<Option<Checksums>,
     }
 }
 
-/// Like [`read`], but a file that was written for a segment of another length is an error too.
+/// Like `read`, but a file that was written for a segment of another length is an error too.
 pub fn read_fitting<'a>(
     storage: &'a Storage,
     segment: &'a Segment,
@@ -265,7 +265,7 @@ pub fn read_fitting<'a>(
     })
 }
 
-/// The pieces of what [`read`] returns.
+/// The pieces of what `read` returns.
 pub async fn read_pieces(
     storage: &Storage,
     segment: &Segment,

@@ -1,13 +1,13 @@
-//! `corelog mirror run`. Its tasks share one thread, and the table of [`Topic`]s:
+//! `corelog mirror run`. Its tasks share one thread, and the table of `Topic`s:
 //!
 //! | task | job |
 //! |---|---|
-//! | [`discovery`] | copies ACLs, creates mirrors, and compares their partitions and settings |
-//! | [`positions`] | finds where a partition continues, at the start and after every error |
-//! | [`fetcher`], one for each broker of the source | copies batches |
+//! | `discovery` | copies ACLs, creates mirrors, and compares their partitions and settings |
+//! | `positions` | finds where a partition continues, at the start and after every error |
+//! | `fetcher`, one for each broker of the source | copies batches |
 //! | `copy_groups` | copies committed offsets |
-//! | [`reports`] | writes the state topic |
-//! | [`monitor`] | prints progress and problems, and renders the metrics |
+//! | `reports` | writes the state topic |
+//! | `monitor` | prints progress and problems, and renders the metrics |
 //!
 //! No error ends a copier that has started.
 

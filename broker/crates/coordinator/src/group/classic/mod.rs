@@ -1,8 +1,8 @@
 //! The classic group protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup, as in Kafka 4. The
 //! group leader computes the assignment and the coordinator distributes it.
 //!
-//! A [`ClassicGroup`] lives on the shard that owns its partition of `__consumer_offsets`. It does
-//! no I/O and reads no clock. Each request yields an [`Outcome`]: records to append, and responses
+//! A `ClassicGroup` lives on the shard that owns its partition of `__consumer_offsets`. It does
+//! no I/O and reads no clock. Each request yields an `Outcome`: records to append, and responses
 //! to send once they are durable. A request that waits for other members is parked under its
 //! [`Token`], and a later call completes it exactly once.
 //!
@@ -17,7 +17,7 @@
 //!
 //! Invariants:
 //! * The durable state matches the log: new and replayed records both go through
-//!   [`ClassicGroup::apply`]. Everything else (parked requests, deadlines, a generation without
+//!   `ClassicGroup::apply`. Everything else (parked requests, deadlines, a generation without
 //!   assignments) may be lost, in which case the members rejoin.
 //! * A generation's assignments come from a single SyncGroup, sent by its leader.
 //! * A member without a session deadline has a parked request, whose response sets one.
