@@ -139,8 +139,10 @@ impl BatchReader {
             return Ok(false);
         }
         let mut records = self.decoded.borrowed_records_from(self.next);
-        let (_, most) = records.size_hint();
-        taken.reserve(capacity.min(most.unwrap_or(0)));
+        if taken.len() == taken.capacity() {
+            let (_, most) = records.size_hint();
+            taken.reserve(capacity.min(most.unwrap_or(0)));
+        }
         let limit = taken.len().saturating_add(capacity);
         while taken.len() < limit {
             let Some(record) = records.next() else {
@@ -173,6 +175,10 @@ fn owned(partition: &TopicPartition, batch: &DecodedBatch, record: &Record<'_>) 
         leader_epoch: batch.partition_leader_epoch(),
         key: record.key.map(|key| batch.share(key)),
         value: record.value.map(|value| batch.share(value)),
-        headers: headers.collect(),
+        // Collecting nothing is slower than this.
+        headers: match record.headers.len() {
+            0 => Vec::new(),
+            _ => headers.collect(),
+        },
     }
 }

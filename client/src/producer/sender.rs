@@ -212,7 +212,11 @@ impl Sender<'_> {
                     sent_at,
                     batches,
                 });
-                let deadline = (sent_at + request_timeout).min(opened + settings.delivery_timeout);
+                let mut deadline = opened + settings.delivery_timeout;
+                // A timer that is set already ends within one request timeout.
+                if !self.is_timer_set {
+                    deadline = deadline.min(sent_at + request_timeout);
+                }
                 self.wake_by(deadline, context);
                 Ok(())
             }

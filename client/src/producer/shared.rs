@@ -430,7 +430,11 @@ impl Shared {
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
         let client_id = &self.settings.connection.client_id;
         let span = debug_span!(parent: None, "producer", client_id);
-        self.runtime.spawn(task.instrument(span)).abort_handle()
+        // Entering even a disabled span costs each request time.
+        match span.is_disabled() {
+            true => self.runtime.spawn(task).abort_handle(),
+            false => self.runtime.spawn(task.instrument(span)).abort_handle(),
+        }
     }
 
     pub(super) fn keep_task(&self, task: AbortHandle) {
