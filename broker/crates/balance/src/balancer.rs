@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_metadata::{
-    BALANCE_LEVEL, BalanceRule, Incarnation, MetadataImage, PartitionImage, Replicas, TopicImage,
-    UnmetRule,
+    BALANCE_LEVEL, BalanceRule, Incarnation, MetadataImage, PartitionImage, Replicas, SLOTS_LEVEL,
+    TopicImage, UnmetRule,
 };
 use corelog_protocol::BrokerId;
 use corelog_types::TopicPartition;
@@ -26,6 +26,7 @@ use crate::copies::Copies;
 use crate::measurements::{Measurements, partitions_of};
 use crate::planner::Planner;
 use crate::settings::BalanceSettings;
+use crate::slots::{ShardPlanner, SlotChange, may_have_busy_shard};
 
 /// What the active controller remembers between rounds. Cheap to clone.
 #[derive(Clone, Default, Debug)]
@@ -35,6 +36,8 @@ pub struct Balancer {
     measurements: Arc<Measurements>,
     /// When each resting partition was last seen moving.
     moved_at: BTreeMap<TopicPartition, Duration>,
+    /// When each resting partition got another slot.
+    slot_changed_at: BTreeMap<TopicPartition, Duration>,
     copies: Copies,
     /// When a copy to each of these brokers was cancelled because it stood still.
     stalled_at: BTreeMap<BrokerId, Duration>,
@@ -128,7 +131,7 @@ impl Balancer {
         self.update_backoffs(inputs);
         let mut round = Round {
             moves: self.cancellations(inputs),
-            waiting: self.why_unstable(inputs),
+            waiting: self.why_unstable(inputs, &self.measurements),
             ..Round::default()
         };
         let cluster = self.snapshot(inputs, &round.moves);
@@ -177,6 +180,33 @@ impl Balancer {
         self.moved_at.extend(resting.map(|it| (it.id, now)));
     }
 
+    /// Whether [`Balancer::plan_slots`] may find anything.
+    pub fn may_change_slots(&self, inputs: &Inputs, measurements: &Measurements) -> bool {
+        inputs.settings.is_enabled
+            && inputs.image.feature_level >= SLOTS_LEVEL
+            && self.why_unstable(inputs, measurements).is_none()
+            && may_have_busy_shard(&inputs.image, measurements)
+    }
+
+    /// The moves between shards to make now. They copy nothing, so none waits for another.
+    pub fn plan_slots(&self, inputs: &Inputs, measurements: &Measurements) -> Vec<SlotChange> {
+        if !self.may_change_slots(inputs, measurements) {
+            return Vec::new();
+        }
+        let is_resting = |id| {
+            let changed_at = self.slot_changed_at.get(&id);
+            changed_at.is_some_and(|at| inputs.now - *at < inputs.settings.backoff)
+        };
+        ShardPlanner::new(&inputs.image, measurements, &is_resting).plan()
+    }
+
+    /// Call with the changes that the controller has made.
+    pub fn observe_slot_changes(&mut self, changes: &[SlotChange], inputs: &Inputs) {
+        let (now, resting) = (inputs.now, &mut self.slot_changed_at);
+        resting.retain(|_, at| now - *at < inputs.settings.backoff);
+        resting.extend(changes.iter().map(|it| (it.id, now)));
+    }
+
     fn update_backoffs(&mut self, inputs: &Inputs) {
         for (id, _, state) in inputs.partitions() {
             let rule = state.placement.moved_by;
@@ -197,7 +227,7 @@ impl Balancer {
 
     /// Why the rules that can wait do so. A rolling restart must move nothing, and brokers that are
     /// added together should be filled together.
-    fn why_unstable(&self, inputs: &Inputs) -> Option<String> {
+    fn why_unstable(&self, inputs: &Inputs, measurements: &Measurements) -> Option<String> {
         let settings = &inputs.settings;
         let of_brokers = inputs.image.brokers.values().find_map(|broker| {
             let id = broker.id;
@@ -214,7 +244,7 @@ impl Balancer {
             }
         });
         let unmeasured = || "the partitions' traffic is measured".to_owned();
-        let until = of_brokers.or_else(|| (!self.measurements.has_traffic()).then(unmeasured))?;
+        let until = of_brokers.or_else(|| (!measurements.has_traffic()).then(unmeasured))?;
         Some(format!("racks, counts and leaders wait until {until}"))
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use corelog_metadata::{BrokerLoad, BrokerRegistration, DiskUsage, Replicas};
+use corelog_metadata::{BrokerLoad, BrokerRegistration, DiskUsage, Replicas, Slot};
 use corelog_protocol::BrokerId;
 use corelog_types::TopicPartition;
 
@@ -51,6 +51,7 @@ pub struct Partition {
     /// The target of any reassignment under way; the preferred leader first.
     pub replicas: Replicas,
     pub in_sync: Replicas,
+    pub(crate) slot: Option<Slot>,
     /// The replicas that a reassignment under way adds.
     pub(crate) adding: Replicas,
     /// How many of its target replicas must be in sync for a reassignment to complete.
@@ -150,6 +151,7 @@ impl Partition {
             id,
             replicas: replicas.into(),
             in_sync: replicas.into(),
+            slot: None,
             adding: Replicas::new(),
             min_in_sync: 1,
             size_bytes: 0,

@@ -10,10 +10,11 @@
 //! | `measurements` | sizes, traffic, growth and forecasts, from the brokers' reports |
 //! | `placer` | gives the planner the partitions of one command |
 //! | `balancer`, `copies` | what the controller remembers between rounds, and which moves it starts or cancels |
+//! | `slots` | the shards of new partitions, and the moves that relieve a busy shard |
 //! | `urgency` | which copies a move waits for |
 //! | `votes`, `single_points` | the racks of the voters, and the nodes and racks whose loss would stop something |
 //!
-//! A plan consists of ordinary reassignments, which drop a replica only after its replacement has
+//! A plan consists of new slots, and of ordinary reassignments, which drop a replica only after its replacement has
 //! joined the ISR. So no mistake here can lose a record.
 
 mod balancer;
@@ -26,6 +27,7 @@ mod placer;
 mod planner;
 mod settings;
 mod single_points;
+mod slots;
 mod urgency;
 mod votes;
 
@@ -43,4 +45,5 @@ pub use placer::{Evacuation, EvacuationPlan, NewPartitions, Placer, PlacerInputs
 pub use planner::{GoalError, PlacementGoal, Unplaced, place};
 pub use settings::BalanceSettings;
 pub use single_points::{SinglePoint, single_points_of_failure};
+pub use slots::SlotChange;
 pub use votes::{QuorumNode, first_voters, next_vote_move};

@@ -134,6 +134,7 @@ impl Measurements {
         Partition {
             replicas: state.target().collect(),
             in_sync: state.in_sync_replicas.clone(),
+            slot: state.slot(),
             adding: state.adding.clone(),
             min_in_sync: state
                 .target()
@@ -145,6 +146,20 @@ impl Measurements {
             recent_traffic: traffic.recent.bytes_per_second(),
             ..Partition::new(Arc::clone(&topic.name), id, &[])
         }
+    }
+
+    /// The bytes a second that clients have lately produced and fetched, and the produced part.
+    pub(crate) fn recent_traffic(&self, id: TopicPartition) -> (f64, f64) {
+        let traffic = self.traffic.get(&id);
+        let traffic = traffic.map_or(0.0, |it| it.recent.bytes_per_second() as f64);
+        let appended = self.logs.get(&id).map_or(0.0, LogGrowth::append_rate);
+        (traffic, appended.min(traffic))
+    }
+
+    /// The recent traffic of all partitions.
+    pub(crate) fn total_traffic(&self) -> f64 {
+        let all = self.traffic.values();
+        all.map(|it| it.recent.bytes_per_second() as f64).sum()
     }
 
     /// The last known size of the partition's log.

@@ -11,7 +11,9 @@ use std::sync::Arc;
 
 use corelog_collections::InsertAll;
 use corelog_config::TopicConfig;
-use corelog_metadata::{MetadataImage, PartitionImage, Replicas, TopicImage, is_internal};
+use corelog_metadata::{
+    MetadataImage, PartitionImage, Replicas, SLOTS_LEVEL, ShardLoads, TopicImage, is_internal,
+};
 use corelog_protocol::{BrokerId, PartitionIndex, TopicId};
 use corelog_types::TopicPartition;
 
@@ -20,12 +22,14 @@ use crate::cluster::{Broker, Cluster, Partition};
 use crate::disk::NoRoom;
 use crate::measurements::{Measurements, growth_of_new_log, partitions_of};
 use crate::planner::{Planner, Room, Unplaced};
+use crate::slots::choose_slots;
 
 pub struct Placer<'a> {
     image: &'a MetadataImage,
     inputs: &'a PlacerInputs,
     /// Sorted by id. Their loads include the partitions that the command has created so far.
     brokers: Vec<Broker>,
+    shard_loads: ShardLoads,
 }
 
 /// What the controller knows beside the image. By default no disk is known, and none sets a limit.
@@ -64,6 +68,7 @@ impl<'a> Placer<'a> {
             image,
             inputs,
             brokers: brokers.collect(),
+            shard_loads: image.shard_loads().clone(),
         }
     }
 
@@ -110,6 +115,14 @@ impl<'a> Placer<'a> {
             }
         }
         Ok(placed)
+    }
+
+    /// Gives the `new` partitions of a topic their slots, if the feature level allows it.
+    pub fn choose_slots(&mut self, topic: &str, new: &mut [PartitionImage]) {
+        if self.image.feature_level >= SLOTS_LEVEL {
+            let existing = self.image.topic(topic).map(|it| &**it);
+            choose_slots(&mut self.shard_loads, existing, new);
+        }
     }
 
     /// Finds another broker for each partition that has the leaving one among its target replicas.

@@ -2,6 +2,7 @@
 //! has a round planned, and submits its moves.
 
 mod preview;
+mod shards;
 mod status;
 mod votes;
 
@@ -151,15 +152,21 @@ impl Controller {
         }
     }
 
-    /// A single broker is only measured, for its disk's forecast.
+    /// A single broker has only its shards to balance.
     async fn run_round(&self, balancer: &mut Balancer, began: Instant) -> Option<Deferred> {
         self.balancing.is_plan_outdated.set(false);
         let (inputs, measurements) = self.measure_round(began).await?;
         if inputs.image.brokers.len() < 2 {
             self.balancing.status.borrow_mut().clear();
+            self.balance_shards(balancer, &inputs, measurements).await;
             return None;
         }
-        let (mut round, vote) = self.plan_round(balancer, &inputs, measurements).await;
+        let planned = self.plan_round(balancer, &inputs, Arc::clone(&measurements));
+        let (mut round, vote) = planned.await;
+        // The loads of the shards are about to change otherwise.
+        if round.moves.is_empty() {
+            self.balance_shards(balancer, &inputs, measurements).await;
+        }
         if self.automation().paused_until.is_some() {
             // These could not be cancelled safely when the pause began.
             round.moves = cancellations_for_pause(&inputs.image);

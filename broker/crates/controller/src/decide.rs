@@ -24,11 +24,11 @@ mod remote;
 mod replacements;
 mod restore;
 mod security;
+mod slots;
 mod store_lease;
 mod summary;
 pub(super) mod tiering;
 mod topic_configs;
-mod topic_id;
 pub(super) mod unregister;
 
 use std::collections::HashSet;
@@ -41,8 +41,8 @@ use corelog_metadata::command::{
     Command, DeletedTopic, Drain, Outcome, ProducerIdBlock, TopicError, TopicSelector,
 };
 use corelog_metadata::{
-    FeatureLevels, MIRROR_LEVEL, MetadataImage, MetadataRecord, OFFSETS_TOPIC, TIERING_LEVEL,
-    TRANSACTIONS_TOPIC, TopicImage, is_internal,
+    FeatureLevels, MIRROR_LEVEL, MetadataImage, MetadataRecord, OFFSETS_TOPIC, SLOTS_LEVEL,
+    TIERING_LEVEL, TRANSACTIONS_TOPIC, TopicImage, is_internal,
 };
 use corelog_protocol::{BrokerId, ErrorCode, ProducerId, TopicId};
 
@@ -54,6 +54,7 @@ pub(super) use self::leaders::rebalance;
 pub(super) use self::log_comparison::{elect_by_majority, has_reports_of_majority};
 pub(super) use self::pause::cancellations_for_pause;
 pub(super) use self::reassignments::grow_internal_topics;
+pub(super) use self::slots::change_planned_slots;
 use self::summary::{PartitionList, format_brokers};
 
 /// Defaults and limits from the broker's configuration.
@@ -188,6 +189,7 @@ pub(super) fn outcome_below_feature_level(
         Command::CreateMirrors { .. } | Command::PromoteMirrors { .. } => {
             image.feature_level >= MIRROR_LEVEL
         }
+        Command::MoveToShards { .. } => image.feature_level >= SLOTS_LEVEL,
         _ => true,
     };
     if is_supported {
@@ -328,6 +330,10 @@ pub(crate) fn decide(
             validate_only,
         } => reassignments::reassign(image, loads, partitions, *may_change_factor, *pins)
             .discard_records_if(*validate_only),
+        Command::MoveToShards {
+            partitions,
+            validate_only,
+        } => slots::move_to_shards(image, partitions).discard_records_if(*validate_only),
         Command::Drain {
             broker,
             drain,

@@ -10,7 +10,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use corelog_balance::{EvacuationPlan, Move, PlacerInputs};
+use corelog_balance::{EvacuationPlan, Move, PlacerInputs, SlotChange};
 use corelog_config::BrokerConfig;
 use corelog_metadata::cluster::ControllerError;
 use corelog_metadata::command::{Command, Outcome};
@@ -25,7 +25,7 @@ use super::automation::{ActionLog, describe_session_action};
 use super::calls::Register;
 use super::decide::brokers::{self, RegistrationError};
 use super::decide::{
-    ControllerConfig, change_in_sync, decide, demote, elect_by_majority,
+    ControllerConfig, change_in_sync, change_planned_slots, decide, demote, elect_by_majority,
     end_single_replica_recoveries, expels_a_successor, grow_internal_topics, rebalance,
     reconcile_demotion, start_planned_moves,
 };
@@ -54,6 +54,11 @@ pub(super) enum ControllerEvent {
     Balance {
         planned_on: Arc<MetadataImage>,
         moves: Vec<Move>,
+    },
+    /// Makes those of the changes that still fit the image.
+    BalanceShards {
+        planned_on: Arc<MetadataImage>,
+        changes: Vec<SlotChange>,
     },
 }
 
@@ -217,6 +222,10 @@ impl EventLoop {
             ControllerEvent::Balance { planned_on, moves } => {
                 start_planned_moves(image, planned_on, moves)
             }
+            ControllerEvent::BalanceShards {
+                planned_on,
+                changes,
+            } => change_planned_slots(image, planned_on, changes),
             ControllerEvent::Sessions => {
                 let actions = self.sessions.borrow_mut().due_actions(image, now());
                 return self.apply_actions(draft, actions).map(|()| None);

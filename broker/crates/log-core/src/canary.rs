@@ -49,6 +49,8 @@ canaries! {
     UnverifiedIgnored,
     /// Recovery does not persist the suspect partitions.
     SuspectsForgotten,
+    /// A shard opens a moved log before its checkpoint lists it.
+    MovedLogNotListed,
     /// One failed read during the replay makes a partition suspect for good.
     UnreadableTakenForCorrupt,
     /// A new log start offset is acknowledged before it is fsynced.

@@ -56,7 +56,7 @@ pub use corelog_log_core::partition::{
     RevocableBatches, SegmentOverview,
 };
 #[doc(hidden)]
-pub use corelog_log_core::partition::{LOST_OFFSETS, OffsetRanges, Provenance};
+pub use corelog_log_core::partition::{LOST_OFFSETS, OffsetRanges, Provenance, Redundancy};
 pub use corelog_log_core::paths::{DATA_FOLDER, ShardFile, quarantine_stem};
 pub use corelog_log_core::producers::{Producer, Producers, SequenceRange};
 pub use corelog_log_core::reading::{
@@ -89,6 +89,8 @@ pub use recovery::{is_journal_copied, sync_data_directory, sync_data_directory_b
 pub use replica_quarantine::{CorruptCopyAction, QuarantineReason};
 #[doc(hidden)]
 pub use scrub::{RepairBatches, RepairError, Scrub, gaps};
+#[doc(hidden)]
+pub use shard_log::MovedLog;
 pub use shard_log::ShardLog;
 
 /// Allocation dominates the run time of the simulations.

@@ -1,6 +1,7 @@
 //! `ShardLog`: starts and closes a shard's logs and their background tasks, and removes replicas.
 
 mod deletion;
+mod moves;
 
 use std::path::{Path, PathBuf};
 use std::pin::pin;
@@ -31,6 +32,7 @@ use corelog_telemetry::metrics::HistogramSnapshot;
 use corelog_types::TopicPartition;
 use futures_util::future::{LocalBoxFuture, select};
 
+pub use self::moves::MovedLog;
 use super::checkpoint::Checkpointer;
 use super::directories::Directories;
 use super::scrub::{CheckpointScrub, RepairError, pace_for, scrub_segment};

@@ -287,7 +287,9 @@ impl MetadataImage {
     ) -> Result<(), ApplyError> {
         let topic = self.topics.get_mut(&id).map(Arc::make_mut);
         let topic = topic.ok_or(ApplyError::UnknownTopic { id })?;
-        let keeps_target = |it: &PartitionChange| it.replicas.is_none() && it.removing.is_none();
+        let keeps_target = |it: &PartitionChange| {
+            it.replicas.is_none() && it.removing.is_none() && it.placement.is_none()
+        };
         if changes.iter().all(keeps_target) {
             return change_partitions(topic, changes);
         }

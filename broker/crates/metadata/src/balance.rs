@@ -8,9 +8,9 @@ use corelog_protocol::BrokerId;
 use serde::{Deserialize, Serialize};
 
 use crate::command::NamedPartition;
-use crate::{MetadataImage, Replicas, SpaceView};
+use crate::{MetadataImage, Replicas, Slot, SpaceView};
 
-/// Who chose a partition's replicas. Unset below [`BALANCE_LEVEL`](crate::BALANCE_LEVEL).
+/// Who chose a partition's replicas, and its shard on them. Unset below [`BALANCE_LEVEL`](crate::BALANCE_LEVEL).
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Placement {
     /// An operator named its brokers, so the controller replaces only dead ones.
@@ -24,6 +24,11 @@ pub struct Placement {
     /// The parts of the reassignment that drains have started. Empty below
     /// [`DRAIN_MOVES_LEVEL`](crate::DRAIN_MOVES_LEVEL).
     pub drain_moves: Vec<DrainMove>,
+    /// The slot that it was created with, from [`SLOTS_LEVEL`](crate::SLOTS_LEVEL) on. It never
+    /// changes, so a broker's shards agree on the first owner although each may skip images.
+    pub first_slot: Option<Slot>,
+    /// The slot of its last move between shards.
+    pub moved_slot: Option<Slot>,
 }
 
 /// A drained broker's replica that is on its way to another broker.

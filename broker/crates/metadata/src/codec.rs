@@ -124,7 +124,7 @@ impl Kind {
     fn newest_version(self) -> u8 {
         match self {
             Self::BrokerRegistered => 4,
-            Self::TopicCreated | Self::PartitionsAdded | Self::PartitionsChanged => 6,
+            Self::TopicCreated | Self::PartitionsAdded | Self::PartitionsChanged => 7,
             _ => 1,
         }
     }

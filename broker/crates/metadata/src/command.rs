@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 pub use self::remote::{RangeChange, RemoteLogStep, RemoteProposal, RestoredTopic};
 pub use self::replicas::{
     Drain, Drained, Elected, Election, IsrProposal, NamedPartition, PartitionEpochs, PinChange,
-    Reassigned, Reassignment, ReplicaLogInfo,
+    Reassigned, Reassignment, ReplicaLogInfo, ShardMove,
 };
 use crate::{Incarnation, MirrorSource, RemoteRange, SettingsOwner, is_internal};
 
@@ -142,6 +142,11 @@ pub enum Command {
     },
     PromoteMirrors {
         topics: Vec<TopicSelector>,
+        validate_only: bool,
+    },
+    /// Changes slots. Each broker then moves its replicas by itself. Needs feature level 8.
+    MoveToShards {
+        partitions: Vec<ShardMove>,
         validate_only: bool,
     },
 }
@@ -304,6 +309,7 @@ pub enum Outcome {
     RestoreTopic(Result<TopicId, TopicError>),
     /// The id of each mirror that was created or promoted, by this command or an earlier one.
     Mirrors(Vec<Result<TopicId, TopicError>>),
+    MoveToShards(Vec<Result<(), TopicError>>),
 }
 
 /// A range of producer ids that a broker assigns one by one.

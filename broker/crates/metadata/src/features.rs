@@ -43,6 +43,9 @@ pub const MIRROR_LEVEL: u16 = 7;
 pub const SHARE_GROUPS_LEVEL: u16 = 7;
 /// The page cache ring may grow beyond what an older build would replay, and may hold rolls.
 pub(crate) const RING_GROWTH_LEVEL: u16 = 7;
+/// Partitions have slots, and may move between the shards of a running broker. An older build would
+/// replay the journal of a partition's former shard.
+pub const SLOTS_LEVEL: u16 = 8;
 
 /// The inclusive range of feature levels that a node supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -55,7 +58,7 @@ impl FeatureLevels {
     /// The range that this build supports.
     pub const OWN: Self = Self {
         lowest: FIRST_LEVEL,
-        highest: STORE_LEASE_LEVEL,
+        highest: SLOTS_LEVEL,
     };
 
     /// Whether the two ranges overlap.

@@ -51,8 +51,8 @@ pub use demotion::{BrokerDemotion, DemotionCause};
 pub use features::{
     ACL_RANGES_LEVEL, BALANCE_LEVEL, CACHE_RING_LEVEL, COMPARISON_LEVEL, DEMOTION_LEVEL,
     DRAIN_MOVES_LEVEL, FIRST_LEVEL, FeatureLevels, LISTENERS_LEVEL, MIRROR_LEVEL, RELEASE_LEVEL,
-    REPLICATION_LEVEL, SECURITY_LEVEL, SHARE_GROUPS_LEVEL, STORE_LEASE_LEVEL, TIERING_LEVEL,
-    VOTER_RACKS_LEVEL,
+    REPLICATION_LEVEL, SECURITY_LEVEL, SHARE_GROUPS_LEVEL, SLOTS_LEVEL, STORE_LEASE_LEVEL,
+    TIERING_LEVEL, VOTER_RACKS_LEVEL,
 };
 pub use identity::{DirectoryId, Incarnation, PreviousShutdown, ShutdownKind};
 pub use image::MetadataImage;
@@ -61,7 +61,7 @@ pub use log_summary::{LogReport, LogSummary};
 pub use mirror::{Mirror, MirrorEpochs, MirrorSource};
 pub use partition::{PartitionChange, PartitionImage, RECOVERY_EPOCH_GAP, Replicas};
 pub use partition_counts::BrokerLoad;
-pub use placement::shard_of;
+pub use placement::{Slot, shard_of};
 pub use record::MetadataRecord;
 pub use registration::{BrokerRegistration, KafkaPorts};
 pub use remote::{DroppedLog, LogId, RemoteLogs, RemoteRange, RemoteRecord};

@@ -66,7 +66,12 @@ impl ShardLoads {
         for (partition, index) in partitions.iter().zip(first.get()..) {
             for (place, broker) in partition.target().enumerate() {
                 if let Some(loads) = self.0.get_mut(&broker).filter(|it| !it.is_empty()) {
-                    let shard = shard_of(topic, PartitionIndex::new(index), loads.len() as u16);
+                    let shard = shard_of(
+                        topic,
+                        PartitionIndex::new(index),
+                        partition.slot(),
+                        loads.len() as u16,
+                    );
                     change(
                         &mut Arc::make_mut(loads)[usize::from(shard.get())],
                         place == 0,

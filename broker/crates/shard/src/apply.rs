@@ -85,6 +85,9 @@ impl ShardState {
         if new.grows_cache_ring() {
             self.storage.log().let_cache_ring_grow();
         }
+        if start.is_none() {
+            self.ownership().keep_owners(&self.image(), &new);
+        }
         let mut changes = self.ownership().changes(&self.image(), &new);
         self.update_replication(&new, &changes.deleted);
         self.replicas.set_latest_image(&new);
@@ -98,6 +101,8 @@ impl ShardState {
         changes.opened.retain(|owned| !removals.defer_open(owned));
         self.open_assigned(&new, changes.opened, start).await;
         self.metadata.publish(Arc::clone(&new));
+        self.ownership().forget_placed(&new, &new);
+        self.moves.forget_ended_epochs(&new);
         self.start_all_coordinators();
         self.schedule_deferred_opens();
     }
@@ -347,7 +352,7 @@ impl ShardState {
         self.image().topic_by_id(topic).is_some() && new.topic_by_id(topic).is_none()
     }
 
-    fn offline(&self, owned: &OwnedPartition, reason: &str) -> PartitionSlot {
+    pub(super) fn offline(&self, owned: &OwnedPartition, reason: &str) -> PartitionSlot {
         let known = self.replicas.get(owned.id);
         if !matches!(known, Some(PartitionSlot::Offline(_))) {
             tracing::error!(

@@ -18,6 +18,7 @@ enum Full {
     Partition(FullMailbox),
     Forwarder(Rc<Forwarder>),
     ProduceForwarding(Rc<ShardState>),
+    HeldProduces(Rc<ShardState>),
 }
 
 impl Backpressure {
@@ -33,12 +34,17 @@ impl Backpressure {
         Self(Full::ProduceForwarding(shard))
     }
 
+    pub(super) fn of_held_produces(shard: Rc<ShardState>) -> Self {
+        Self(Full::HeldProduces(shard))
+    }
+
     /// Waits until the queue has capacity again.
     pub async fn wait_for_capacity(&self) {
         match &self.0 {
             Full::Partition(partition) => partition.wait_for_capacity().await,
             Full::Forwarder(forwarder) => forwarder.wait_for_capacity().await,
             Full::ProduceForwarding(shard) => shard.produce_forwarding.wait_for_capacity().await,
+            Full::HeldProduces(shard) => shard.moves.held.wait_for_capacity().await,
         }
     }
 }

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_log::{CorruptCopyAction, ShardLog, quarantine_stem};
-use corelog_metadata::{MetadataImage, PartitionImage, shard_of};
+use corelog_metadata::{MetadataImage, PartitionImage};
 use corelog_protocol::{BrokerId, PartitionIndex};
 use corelog_runtime::{Event, timeout};
 use corelog_types::TopicPartition;
@@ -94,15 +94,16 @@ fn decide(
     let Some((topic, state)) = topic.and_then(|it| Some((it, it.partition(index)?))) else {
         return (shard.id().get() == 0).then_some(CorruptCopyAction::Remove);
     };
-    let is_needed = shard.backfills.needs_corrupt_copy(TopicPartition {
+    let id = TopicPartition {
         topic_id: topic.id,
         partition: index,
-    });
+    };
+    let is_needed = shard.backfills.needs_corrupt_copy(id);
     let action = match by_state(state, shard.broker_id(), space) {
         CorruptCopyAction::Remove if is_needed => CorruptCopyAction::Keep,
         action => action,
     };
-    (shard_of(topic.id, index, shard.shards()) == shard.id()).then_some(action)
+    (shard.ownership().owner(id, state.slot()) == shard.id()).then_some(action)
 }
 
 fn by_state(state: &PartitionImage, broker: BrokerId, space: DiskSpace) -> CorruptCopyAction {

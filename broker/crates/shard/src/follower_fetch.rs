@@ -127,7 +127,7 @@ impl Router {
         let replica = near.find(|it| !it.draining && !it.stopping)?;
         Some(PreferredReplica::Other(RouteHint {
             broker: replica.id,
-            shard: shard_of(id.topic_id, id.partition, replica.shards),
+            shard: shard_of(id.topic_id, id.partition, state.slot(), replica.shards),
         }))
     }
 }

@@ -50,10 +50,15 @@ impl ImportedEpochs {
                 );
                 return;
             }
-            let mut topics = self.0.borrow_mut();
-            let partitions = topics.entry(id.topic_id).or_default();
-            partitions.push((id.partition, last));
+            self.require(id, last);
         }
+    }
+
+    /// Records that the partition needs at least this leader epoch.
+    pub(super) fn require(&self, id: TopicPartition, epoch: LeaderEpoch) {
+        let mut topics = self.0.borrow_mut();
+        let partitions = topics.entry(id.topic_id).or_default();
+        partitions.push((id.partition, epoch));
     }
 }
 
@@ -77,7 +82,7 @@ async fn raise(shard: Weak<ShardState>, topics: ByTopic) {
         match shard.send_to_controller(command).await {
             Ok(_) | Err(ControllerError::Stopping) => return,
             Err(error) if !has_warned => {
-                tracing::warn!(%error, "cannot raise leader epochs above those of imported records; retrying");
+                tracing::warn!(%error, "cannot raise the leader epochs of imported or moved partitions; retrying");
                 has_warned = true;
             }
             Err(_) => {}

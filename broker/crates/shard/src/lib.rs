@@ -5,8 +5,8 @@
 //! ([`message::ShardMessage`]), and it sends them requests through bounded forwarders
 //! (`forwarder::Forwarder`).
 //!
-//! Listeners hold a [`Router`]. A partition's shard is computed from its id and the shard count
-//! ([`corelog_metadata::shard_of`]), and is never stored.
+//! Listeners hold a [`Router`]. A partition's shard follows from its slot and the shard count
+//! ([`corelog_metadata::shard_of`]). When the slot changes, the owner moves it (`shard_moves`).
 //!
 //! For each metadata image the shard updates its partitions' roles (`roles`), opens partitions
 //! (`apply`), and only then acknowledges the image. A client that has created a topic therefore
@@ -70,6 +70,7 @@ mod router_tests;
 mod scrub;
 mod sent;
 mod serve;
+mod shard_moves;
 pub mod share;
 mod snapshot;
 mod split_request;
@@ -180,6 +181,7 @@ impl Shard {
         spawn(serve::serve(Rc::clone(&self.0), stops)).detach();
         spawn(transactions::serve_verifications(self.router())).detach();
         spawn(leader_transfers::run_leader_transfers(Rc::clone(&self.0))).detach();
+        spawn(shard_moves::move_partitions(self.router())).detach();
         spawn(fetch::report_expired_leases(Rc::clone(&self.0))).detach();
         stop_requests
     }

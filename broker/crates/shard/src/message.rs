@@ -29,6 +29,7 @@ use super::partition_requests::{
     DeleteRecords, Describe, DescribeProducers, ListOffsets, MirrorAppend, OffsetLookup,
 };
 use super::replica_logs::ReplicaLogs;
+use super::shard_moves::MoveMessage;
 use super::share::ShareMessage;
 use super::split_request::ForwardedPart;
 use super::transactions::{MarkerFencingToken, TransactionListing};
@@ -43,6 +44,7 @@ pub enum ShardMessage {
     Fetch(Box<ForwardedRead>),
     Reread(Box<ForwardedReread>),
     Share(ShareMessage),
+    Move(Box<MoveMessage>),
     ListOffsets(ListOffsets, ForwardedPart<OffsetLookup, ListedOffset>),
     DeleteRecords(DeleteRecords, ForwardedPart<DeleteRecordsCommand, ()>),
     MirrorAppend(MirrorAppend, ForwardedPart<MirrorCommand, Offset>),

@@ -2,10 +2,15 @@
 //!
 //! A shard holds a partition because its broker is a replica, regardless of leadership. The files
 //! are removed only when the topic is deleted or the replica is reassigned.
+//!
+//! A new slot changes no owner by itself. Every shard remembers the old owner until that has
+//! [moved](super::shard_moves) the partition, so all agree although each may skip images.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use corelog_metadata::{Incarnation, MetadataImage, PartitionImage, TopicImage, shard_of};
+use corelog_metadata::{Incarnation, MetadataImage, PartitionImage, Slot, TopicImage, shard_of};
 use corelog_protocol::{BrokerId, PartitionIndex, RouteHint, ShardId};
 use corelog_replica::partition::{Assignment, Leader};
 use corelog_replica::replication::ReplicationRole;
@@ -14,13 +19,15 @@ use corelog_types::TopicPartition;
 use super::canary::{Canary, is_planted};
 
 /// Selects a shard's partitions: those that its broker replicates and that map to this shard.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(super) struct ShardOwnership {
     pub(super) broker: BrokerId,
     /// Identifies this run of the broker process.
     pub(super) incarnation: Incarnation,
     pub(super) shard: ShardId,
     pub(super) shards: u16,
+    /// The owners of the partitions that are not on the shard of their slot.
+    pub(super) misplaced: RefCell<BTreeMap<TopicPartition, ShardId>>,
 }
 
 /// The difference between two images. Apply deletions before openings, because a recreated topic
@@ -52,8 +59,81 @@ impl OwnedPartition {
 }
 
 impl ShardOwnership {
+    /// The shard of this broker that has the partition, or would have its replica.
+    #[inline]
+    pub(super) fn owner(&self, id: TopicPartition, slot: Option<Slot>) -> ShardId {
+        let misplaced = self.misplaced.borrow().get(&id).copied();
+        misplaced.unwrap_or_else(|| shard_of(id.topic_id, id.partition, slot, self.shards))
+    }
+
+    #[inline]
+    pub(super) fn owner_in(&self, image: &MetadataImage, id: TopicPartition) -> ShardId {
+        let found = image.partition(id.topic_id, id.partition);
+        self.owner(id, found.and_then(|(_, it)| it.slot()))
+    }
+
+    /// Remembers the owners of the partitions to which `new` gives another shard. Must precede any
+    /// other use of `new`, except at startup, where all shards have the same image.
+    pub(super) fn keep_owners(&self, old: &MetadataImage, new: &MetadataImage) {
+        for topic in new.topics_differing_from(old) {
+            let (old_topic, partitions) = (old.topic_by_id(topic.id), topic.indexed_partitions());
+            for (partition, state) in partitions.filter(|it| it.1.placement.moved_slot.is_some()) {
+                let known = old_topic.and_then(|it| it.partition(partition));
+                let before = known.map_or(state.placement.first_slot, PartitionImage::slot);
+                if before != state.slot() {
+                    let topic_id = topic.id;
+                    let id = TopicPartition {
+                        topic_id,
+                        partition,
+                    };
+                    self.set_owner(id, self.owner(id, before));
+                }
+            }
+        }
+    }
+
+    pub(super) fn set_owner(&self, id: TopicPartition, owner: ShardId) {
+        self.misplaced.borrow_mut().insert(id, owner);
+    }
+
+    /// Forgets the owners that follow from both images, and those of deleted topics. `latest` is the
+    /// image that is being applied, or else the `published` one again.
+    pub(super) fn forget_placed(&self, published: &MetadataImage, latest: &MetadataImage) {
+        self.misplaced.borrow_mut().retain(|id, owner| {
+            let follows_from =
+                |image: &MetadataImage| match image.partition(id.topic_id, id.partition) {
+                    Some((_, it)) => {
+                        shard_of(id.topic_id, id.partition, it.slot(), self.shards) == *owner
+                    }
+                    None => image.is_deleted(id.topic_id),
+                };
+            !(follows_from(published) && follows_from(latest))
+        });
+    }
+
+    /// This shard's partitions that `image` puts on other shards, by those shards.
+    pub(super) fn due_moves(
+        &self,
+        image: &MetadataImage,
+    ) -> BTreeMap<ShardId, Vec<TopicPartition>> {
+        let mut due = BTreeMap::<_, Vec<_>>::new();
+        let misplaced = self.misplaced.borrow();
+        for (&id, _) in misplaced.iter().filter(|(_, it)| **it == self.shard) {
+            if let Some(to) = self.due_move(image, id) {
+                due.entry(to).or_default().push(id);
+            }
+        }
+        due
+    }
+
+    pub(super) fn due_move(&self, image: &MetadataImage, id: TopicPartition) -> Option<ShardId> {
+        let (_, state) = image.partition(id.topic_id, id.partition)?;
+        let to = shard_of(id.topic_id, id.partition, state.slot(), self.shards);
+        (to != self.shard).then_some(to)
+    }
+
     /// Visits only the topics that changed, unless this broker's registration did.
-    pub(super) fn changes(self, old: &MetadataImage, new: &MetadataImage) -> Changes {
+    pub(super) fn changes(&self, old: &MetadataImage, new: &MetadataImage) -> Changes {
         let mut changes = Changes::default();
         let is_in = |topic: Option<&Arc<TopicImage>>, id: TopicPartition| {
             topic.is_some_and(|topic| self.holds(topic, id.partition))
@@ -93,9 +173,9 @@ impl ShardOwnership {
 
     /// The partitions of `topic` that are this shard's.
     pub(super) fn partitions(
-        self,
+        &self,
         topic: &Arc<TopicImage>,
-    ) -> impl Iterator<Item = OwnedPartition> + '_ {
+    ) -> impl Iterator<Item = OwnedPartition> {
         topic
             .indexed_partitions()
             .filter_map(move |(index, _)| self.owned(topic, index))
@@ -103,7 +183,7 @@ impl ShardOwnership {
 
     /// The partition, if it is this shard's.
     pub(super) fn owned(
-        self,
+        &self,
         topic: &Arc<TopicImage>,
         index: PartitionIndex,
     ) -> Option<OwnedPartition> {
@@ -118,7 +198,7 @@ impl ShardOwnership {
 
     /// The local replica's assignment. `owned` must come from `image`.
     pub(super) fn assignment<'a>(
-        self,
+        &self,
         image: &MetadataImage,
         owned: &'a OwnedPartition,
     ) -> Assignment<'a> {
@@ -139,7 +219,7 @@ impl ShardOwnership {
     /// The local replica's replication role. It has none until this incarnation is registered,
     /// because leaders identify a follower by its broker epoch.
     pub(super) fn replication_role(
-        self,
+        &self,
         image: &MetadataImage,
         owned: &OwnedPartition,
     ) -> Option<ReplicationRole> {
@@ -158,7 +238,7 @@ impl ShardOwnership {
     /// broker: the cluster may have moved on, and two incarnations must never append in the same
     /// epoch.
     pub(super) fn leader(
-        self,
+        &self,
         image: &MetadataImage,
         id: TopicPartition,
         state: &PartitionImage,
@@ -172,17 +252,21 @@ impl ShardOwnership {
         }
     }
 
-    fn holds(self, topic: &TopicImage, index: PartitionIndex) -> bool {
+    fn holds(&self, topic: &TopicImage, index: PartitionIndex) -> bool {
         let is_replica = |state: &PartitionImage| match is_planted(Canary::DeletedWhenNotLed) {
             true => state.leader == Some(self.broker),
             false => state.replicas.contains(&self.broker),
         };
-        topic.partition(index).is_some_and(is_replica)
-            && shard_of(topic.id, index, self.shards) == self.shard
+        let id = TopicPartition {
+            topic_id: topic.id,
+            partition: index,
+        };
+        let state = topic.partition(index);
+        state.is_some_and(|it| is_replica(it) && self.owner(id, it.slot()) == self.shard)
     }
 
     /// Whether the image contains this incarnation's registration, and so is at least that recent.
-    pub(super) fn is_registered(self, image: &MetadataImage) -> bool {
+    pub(super) fn is_registered(&self, image: &MetadataImage) -> bool {
         let registration = image.brokers.get(&self.broker);
         registration.is_some_and(|it| it.incarnation == self.incarnation)
             || is_planted(Canary::LeadsBeforeRegistration)
@@ -196,6 +280,6 @@ pub(super) fn route_to(
     id: TopicPartition,
 ) -> Option<RouteHint> {
     let shards = image.brokers.get(&broker)?.shards;
-    let shard = shard_of(id.topic_id, id.partition, shards);
+    let shard = image.shard_of(id.topic_id, id.partition, shards);
     Some(RouteHint { broker, shard })
 }

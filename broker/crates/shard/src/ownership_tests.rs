@@ -1,11 +1,14 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use corelog_metadata::{
-    BrokerDefaults, BrokerRegistration, MetadataImage, MetadataRecord, PartitionImage,
+    BrokerDefaults, BrokerRegistration, MetadataImage, MetadataRecord, PartitionChange,
+    PartitionImage, Slot,
 };
 use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, ShardId, TopicId};
+use corelog_types::TopicPartition;
 
 use super::ownership::{OwnedPartition, ShardOwnership};
 use crate::testing::one_topic::INCARNATION;
@@ -19,6 +22,7 @@ fn owner(shard: u16, shards: u16) -> ShardOwnership {
         incarnation: INCARNATION,
         shard: ShardId::new(shard),
         shards,
+        misplaced: RefCell::default(),
     }
 }
 
@@ -139,4 +143,42 @@ fn a_new_registration_updates_the_leader_epoch() {
     assert!(changes.opened.is_empty());
     assert_eq!(changes.updated[0].state().leader_epoch, LeaderEpoch::new(1));
     assert_eq!(changes.updated[0].id.partition, PartitionIndex::new(0));
+}
+
+#[test]
+fn shards_that_skip_different_images_agree_on_the_owner_until_it_moves() {
+    let mut images = vec![empty(), image(&[topic(1, "a", &[HERE])])];
+    let id = TopicPartition {
+        topic_id: TopicId::from_bytes([1; 16]),
+        partition: PartitionIndex::ZERO,
+    };
+    let first = images[1].shard_of(id.topic_id, id.partition, 4);
+    for shard in [1, 2, 0, 3].map(|it| ShardId::new((first.get() + it) % 4)) {
+        let last = images.last().unwrap();
+        let before = last.partition(id.topic_id, id.partition).unwrap().1;
+        let mut after = before.clone();
+        after.placement.moved_slot = Some(Slot::within(Slot::of_shard(shard, 4), 0, 0));
+        let changed = MetadataRecord::PartitionsChanged {
+            id: id.topic_id,
+            changes: vec![PartitionChange::between(id.partition, before, &after)],
+        };
+        images.push(last.apply(&[changed]).unwrap());
+    }
+    let last = images.last().unwrap();
+    for seen in 0..1 << 4 {
+        let (ownership, mut old) = (owner(first.get(), 4), &images[0]);
+        let skipped = |number: usize| number < 5 && seen >> (number - 1) & 1 == 0;
+        for new in (1..=5).filter(|it| !skipped(*it)).map(|it| &images[it]) {
+            ownership.keep_owners(old, new);
+            assert!(ownership.changes(old, new).deleted.is_empty());
+            ownership.forget_placed(new, new);
+            assert_eq!(ownership.owner_in(new, id), first, "{seen:04b}");
+            old = new;
+        }
+        let to = last.shard_of(id.topic_id, id.partition, 4);
+        assert_eq!(ownership.due_moves(last), [(to, vec![id])].into());
+        ownership.set_owner(id, to);
+        ownership.forget_placed(last, last);
+        assert!(ownership.misplaced.borrow().is_empty());
+    }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_config::BrokerConfig;
-use corelog_metadata::{MetadataImage, shard_of};
+use corelog_metadata::MetadataImage;
 use corelog_peer::{Call, Endpoint, IncomingConnections, LinkError, Peers, Reply, Request};
 use corelog_protocol::{BrokerId, RouteHint};
 use corelog_replica::partition::Leader;
@@ -163,7 +163,7 @@ impl ShardState {
         match self.ownership().leader(image, id, state) {
             Leader::This => Some(RouteHint {
                 broker: self.broker_id(),
-                shard: shard_of(id.topic_id, id.partition, self.shards()),
+                shard: self.ownership().owner(id, state.slot()),
             }),
             Leader::Other(route) => Some(route),
             Leader::Nobody => None,

@@ -5,7 +5,6 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_metadata::shard_of;
 use corelog_protocol::{Acks, ErrorCode};
 use corelog_replica::partition::{
     BatchesRef, ProduceCommand, ProduceOutcome, ProduceOutcomes, ProduceProtocol, ProduceTicket,
@@ -20,6 +19,7 @@ use super::backpressure::Backpressure;
 use super::message::ShardMessage;
 use super::router::{PartitionLocation, Router, not_leader_outcome};
 use super::serve::local_partition;
+use super::shard_moves::HeldProduce;
 use super::split_request::{ForwardedPart, SentPart, SplitRequest};
 use super::state::ShardState;
 
@@ -97,12 +97,15 @@ impl ProduceRouting<'_> {
         if shard.coordinators.owns_topic(id.topic_id) {
             return ticket.reject(internal_topic());
         }
+        if shard.moves.held.contains(id) {
+            return self.hold(command, ticket);
+        }
         let mut location = self.router.find(id);
         if command.acks == Acks::None {
             let (owner, open) = match &location {
                 PartitionLocation::Local(partition) => (shard.id(), Some(&**partition)),
                 PartitionLocation::OtherShard(owner) => (*owner, None),
-                _ => (shard_of(id.topic_id, id.partition, shard.shards()), None),
+                _ => (shard.owner_of(id), None),
             };
             if owner == shard.id() {
                 if shard.must_forward(id, open) {
@@ -144,6 +147,22 @@ impl ProduceRouting<'_> {
         shard.forward_produce(command, self.protocol, ticket);
         if shard.produce_forwarding.is_full() {
             (self.on_backpressure)(Backpressure::of_produce_forwarding(Rc::clone(shard)));
+        }
+    }
+
+    #[cold]
+    fn hold(&self, command: ProduceCommand<BatchesRef<'_>>, ticket: ProduceTicket) {
+        let shard = &self.router.shard;
+        let produce = HeldProduce {
+            command: command.map(|batches| batches.into_owned().into_bytes()),
+            protocol: self.protocol,
+            txn_producer: self.txn_producer.clone(),
+            ticket,
+        };
+        let held = &shard.moves.held;
+        held.push(produce, shard.produce_forwarding.max_bytes.get());
+        if held.is_full() {
+            (self.on_backpressure)(Backpressure::of_held_produces(Rc::clone(shard)));
         }
     }
 

@@ -27,10 +27,9 @@ const MAX_DEPARTURES: usize = 1024;
 
 /// The removals that have not ended, and the partitions that wait for their directories.
 pub(super) struct Removals {
-    /// By topic name, from which the directories have theirs.
-    pending: RefCell<BTreeMap<Arc<str>, PendingTopic>>,
+    pending: RefCell<BTreeMap<RemovedTopic, BTreeSet<PartitionIndex>>>,
     /// Those of `pending` whose files are gone.
-    finished: RefCell<Vec<(Arc<str>, PartitionIndex)>>,
+    finished: RefCell<Vec<(RemovedTopic, PartitionIndex)>>,
     /// They have no slot meanwhile, so their requests get a retriable error.
     blocked: RefCell<BTreeSet<TopicPartition>>,
     /// The replica that a repair is moving to the quarantine.
@@ -41,16 +40,14 @@ pub(super) struct Removals {
     departures: Semaphore,
 }
 
-struct PendingTopic {
-    id: TopicId,
-    partitions: BTreeSet<PartitionIndex>,
-}
+/// With its name, from which the directories have theirs.
+type RemovedTopic = (Arc<str>, TopicId);
 
 struct Removal {
     id: TopicPartition,
     topic: Arc<str>,
     directory: String,
-    slot: PartitionSlot,
+    slot: Option<PartitionSlot>,
     cause: RemovalCause,
 }
 
@@ -78,10 +75,11 @@ impl Removals {
     /// removed. The partition is then opened after that.
     pub(super) fn defer_open(&self, owned: &OwnedPartition) -> bool {
         let pending = self.pending.borrow();
-        let topic = pending.get(&owned.topic.name);
-        let is_blocked = topic.is_some_and(|it| match it.id == owned.id.topic_id {
-            true => it.partitions.contains(&owned.id.partition),
-            false => !it.partitions.is_empty(),
+        let from_name = pending.range((Arc::clone(&owned.topic.name), TopicId::ZERO)..);
+        let mut of_name = from_name.take_while(|((name, _), _)| *name == owned.topic.name);
+        let is_blocked = of_name.any(|((_, id), partitions)| match *id == owned.id.topic_id {
+            true => partitions.contains(&owned.id.partition),
+            false => !partitions.is_empty(),
         });
         if is_blocked {
             self.blocked.borrow_mut().insert(owned.id);
@@ -91,16 +89,22 @@ impl Removals {
 
     /// Waits for the present removals of the topics that `image` lacks.
     pub(super) async fn wait_for_deleted_topics(&self, image: &MetadataImage) {
-        let deleted: Vec<_> = (self.pending.borrow().iter())
-            .filter(|(_, it)| image.topic_by_id(it.id).is_none())
-            .map(|(name, it)| (Arc::clone(name), it.id))
-            .collect();
-        for (name, id) in deleted {
-            let is_pending = || (self.pending.borrow().get(&name)).is_some_and(|it| it.id == id);
-            while is_pending() {
+        let mut deleted = Vec::from_iter(self.pending.borrow().keys().cloned());
+        deleted.retain(|(_, id)| image.topic_by_id(*id).is_none());
+        for topic in deleted {
+            while self.pending.borrow().contains_key(&topic) {
                 self.changed.notified().await;
             }
         }
+    }
+
+    /// Whether the partition's files are being removed or quarantined, or its opening waits for that.
+    pub(super) fn concerns(&self, name: &Arc<str>, id: TopicPartition) -> bool {
+        let pending = self.pending.borrow();
+        let partitions = pending.get(&(Arc::clone(name), id.topic_id));
+        partitions.is_some_and(|it| it.contains(&id.partition))
+            || self.blocked.borrow().contains(&id)
+            || self.is_in_repair(id)
     }
 
     #[cfg(test)]
@@ -121,34 +125,29 @@ impl Removals {
     }
 
     fn begin(&self, removal: &Removal) {
-        let (id, mut pending) = (removal.id.topic_id, self.pending.borrow_mut());
-        let partitions = BTreeSet::new();
-        let topic = pending.entry(Arc::clone(&removal.topic));
-        let topic = topic.or_insert(PendingTopic { id, partitions });
-        assert_eq!(
-            topic.id, id,
-            "a topic is opened after its predecessor has gone"
-        );
-        topic.partitions.insert(removal.id.partition);
+        let topic = (Arc::clone(&removal.topic), removal.id.topic_id);
+        let mut pending = self.pending.borrow_mut();
+        let partitions = pending.entry(topic).or_default();
+        partitions.insert(removal.id.partition);
     }
 
     /// Frees the directories of the finished removals. Returns their topics.
-    fn take_finished(&self) -> BTreeSet<Arc<str>> {
+    fn take_finished(&self) -> BTreeSet<RemovedTopic> {
         let (mut pending, mut topics) = (self.pending.borrow_mut(), BTreeSet::new());
-        for (name, partition) in self.finished.take() {
-            let topic = pending.get_mut(&name).expect("its removal has begun");
-            topic.partitions.remove(&partition);
-            topics.insert(name);
+        for (topic, partition) in self.finished.take() {
+            let partitions = pending.get_mut(&topic).expect("its removal has begun");
+            partitions.remove(&partition);
+            topics.insert(topic);
         }
         topics
     }
 
     /// Forgets those of `topics` that have no removal left.
-    fn end(&self, topics: BTreeSet<Arc<str>>) {
+    fn end(&self, topics: BTreeSet<RemovedTopic>) {
         let mut pending = self.pending.borrow_mut();
-        for name in topics {
-            if pending[&name].partitions.is_empty() {
-                pending.remove(&name);
+        for topic in topics {
+            if pending[&topic].is_empty() {
+                pending.remove(&topic);
             }
         }
         self.changed.notify_waiters();
@@ -163,10 +162,21 @@ impl ShardState {
             return;
         };
         self.coordinators.unload(id).await;
-        let old = self.image();
+        self.remove_replica([&self.image(), new], id, Some(slot));
+    }
+
+    /// Starts to remove a replica that `old` assigns to this broker, and `new` does not. It has no
+    /// slot if it has just come from another shard.
+    pub(super) fn remove_replica(
+        self: &Rc<Self>,
+        [old, new]: [&MetadataImage; 2],
+        id: TopicPartition,
+        slot: Option<PartitionSlot>,
+    ) {
         let topic = old.topic_by_id(id.topic_id);
-        let topic = topic.expect("the shard's image still has the partition");
-        let is_empty = matches!(&slot, PartitionSlot::Open(it) if it.log_end_offset().get() == 0);
+        let topic = topic.expect("the old image has the partition");
+        let is_empty =
+            matches!(&slot, Some(PartitionSlot::Open(it)) if it.log_end_offset().get() == 0);
         let removal = Removal {
             id,
             topic: Arc::clone(&topic.name),
@@ -174,7 +184,7 @@ impl ShardState {
             slot,
             cause: match new.topic_by_id(id.topic_id) {
                 Some(_) => RemovalCause::Moved {
-                    may_be_last_copy: !is_empty && self.may_hold_last_copy(new, id),
+                    may_be_last_copy: !is_empty && self.may_hold_last_copy([old, new], id),
                 },
                 None => RemovalCause::TopicDeleted {
                     delay: topic.config.file_delete_delay_ms,
@@ -198,7 +208,7 @@ impl ShardState {
         drop(removal.slot);
         // A repair of batches may have given up on the log meanwhile.
         self.replicas.damaged().take(id);
-        (removals.finished.borrow_mut()).push((removal.topic, id.partition));
+        (removals.finished.borrow_mut()).push(((removal.topic, id.topic_id), id.partition));
         let _guard = self.replicas.lock().await;
         let topics = removals.take_finished();
         if !topics.is_empty() {
@@ -212,7 +222,7 @@ impl ShardState {
         let (removals, log) = (self.replicas.removals(), self.storage.log());
         let (id, directory) = (removal.id, removal.directory.as_str());
         let has_failed_quarantine =
-            matches!(removal.slot, PartitionSlot::Offline(_)) && log.is_open(id);
+            matches!(removal.slot, Some(PartitionSlot::Offline(_))) && log.is_open(id);
         match removal.cause {
             RemovalCause::TopicDeleted { delay } => {
                 let _permit = removals.deletions.acquire(1).await;

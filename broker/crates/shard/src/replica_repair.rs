@@ -214,9 +214,13 @@ impl ShardState {
     }
 
     /// Whether a replica that `new` reassigns may hold the last copy of committed records.
-    pub(super) fn may_hold_last_copy(&self, new: &MetadataImage, id: TopicPartition) -> bool {
-        let (old, me) = (self.image(), self.broker_id());
-        let states = [&*old, new].map(|it| it.partition(id.topic_id, id.partition));
+    pub(super) fn may_hold_last_copy(
+        &self,
+        [old, new]: [&MetadataImage; 2],
+        id: TopicPartition,
+    ) -> bool {
+        let me = self.broker_id();
+        let states = [old, new].map(|it| it.partition(id.topic_id, id.partition));
         let [Some((_, before)), Some((_, after))] = states else {
             return false;
         };

@@ -52,7 +52,7 @@ impl ShardState {
             self.update_tier(image, owned, &partition);
             partition.assign(&assignment, &owned.topic.config);
         }
-        self.update_lease_inputs(owned, &partition, None);
+        self.update_lease_inputs(owned, &partition, self.moves.led_before(owned.id));
         emit(|| ObservedEvent::Role(owned.id, partition.epoch_if_leader()));
         self.replicas.imported_epochs().record(owned.id, &partition);
         self.assign_replication_role(image, owned, &partition);

@@ -4,9 +4,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use corelog_log::{AppendReservation, FetchMemory};
+use corelog_metadata::MetadataImage;
 use corelog_metadata::cluster::ControllerError;
 use corelog_metadata::command;
-use corelog_metadata::{MetadataImage, shard_of};
 use corelog_protocol::RouteHint;
 use corelog_protocol::{BrokerId, ErrorCode, ShardId};
 use corelog_replica::partition::{Leader, Outcome, Partition, ReadFrom, not_leader};
@@ -68,6 +68,12 @@ impl Router {
         self.shard.shards()
     }
 
+    /// The shard of this broker that has the partition, or would have its replica.
+    #[inline]
+    pub fn owner_of(&self, id: TopicPartition) -> ShardId {
+        self.shard.owner_of(id)
+    }
+
     #[inline]
     pub fn metrics(&self) -> &Rc<ShardMetrics> {
         &self.shard.metrics
@@ -114,7 +120,7 @@ impl Router {
     fn other_shard_with_a_replica(&self, id: TopicPartition) -> Option<ShardId> {
         let (shard, image) = (&self.shard, self.shard.image());
         let (_, state) = image.partition(id.topic_id, id.partition)?;
-        let owner = shard_of(id.topic_id, id.partition, shard.shards());
+        let owner = shard.ownership().owner(id, state.slot());
         (state.replicas.contains(&shard.broker_id()) && owner != shard.id()).then_some(owner)
     }
 
@@ -218,7 +224,7 @@ impl Router {
             (Leader::Nobody, None) => return PartitionLocation::NotLeader(None),
             (Leader::This, None) => {}
         }
-        let owner = shard_of(topic_id, partition, shard.shards());
+        let owner = shard.ownership().owner(topic_partition, state.slot());
         if owner == shard.id() {
             // An image is published shortly before its partitions are open.
             return PartitionLocation::Unavailable(ApiError::new(

@@ -68,7 +68,7 @@ async fn start(storage: Storage, mesh: MeshPort<ShardMessage>) -> Shard {
 
 fn other_shards_partition() -> TopicPartition {
     let mut indexes = (0..ORDERS.partitions).map(PartitionIndex::new);
-    let partition = indexes.find(|index| shard_of(ORDERS.id, *index, SHARDS) != HERE);
+    let partition = indexes.find(|index| shard_of(ORDERS.id, *index, None, SHARDS) != HERE);
     TopicPartition {
         topic_id: ORDERS.id,
         partition: partition.unwrap(),

@@ -40,6 +40,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
             ShardMessage::Fetch(read) => super::fetch::serve_forwarded(&shard, *read),
             ShardMessage::Reread(read) => read.serve(Rc::clone(&shard)),
             ShardMessage::Share(message) => message.serve(&shard),
+            ShardMessage::Move(message) => message.serve(&shard),
             ShardMessage::ListOffsets(request, part) => serve_part(&shard, request, part),
             ShardMessage::DeleteRecords(request, part) => serve_part(&shard, request, part),
             ShardMessage::MirrorAppend(request, part) => serve_part(&shard, request, part),

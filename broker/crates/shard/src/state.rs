@@ -3,7 +3,7 @@
 //! Each keeps its state private. An operation that spans several, such as applying an image or
 //! repairing a replica, is a method of [`ShardState`] in a file of its own.
 
-use std::cell::{Cell, OnceCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use corelog_metadata::{BrokerDefaults, Incarnation, MetadataImage};
 use corelog_protocol::{BrokerId, ShardId};
 use corelog_runtime::{BufferPool, MeshPort};
 use corelog_telemetry::metrics::ShardMetrics;
+use corelog_types::TopicPartition;
 
 use super::backfill::Backfills;
 use super::coordinators::ShardCoordinators;
@@ -29,6 +30,7 @@ use super::peers::PeerBrokers;
 use super::produce_forwarding::ProduceForwarding;
 use super::replicas::Replicas;
 use super::scrub::ScrubStats;
+use super::shard_moves::ShardMoves;
 use super::share::ShareGroups;
 use super::storage::ShardStorage;
 use super::tiering::Tiering;
@@ -45,6 +47,7 @@ pub(crate) struct ShardState {
     pub(super) metrics: Rc<ShardMetrics>,
     pub(super) peers: PeerBrokers,
     pub(super) produce_forwarding: ProduceForwarding,
+    pub(super) moves: ShardMoves,
     pub(super) housekeeping: Housekeeping,
     pub(super) scrub_stats: ScrubStats,
     pub(super) backfills: Backfills,
@@ -85,6 +88,7 @@ impl ShardState {
                 incarnation: parts.incarnation,
                 shard: parts.id,
                 shards: parts.shards,
+                misplaced: RefCell::default(),
             },
             mesh: ShardMesh::new(
                 parts.mesh,
@@ -104,6 +108,7 @@ impl ShardState {
             metrics: parts.metrics,
             peers: PeerBrokers::default(),
             produce_forwarding: ProduceForwarding::default(),
+            moves: ShardMoves::default(),
             housekeeping: Housekeeping::new(),
             scrub_stats: ScrubStats::default(),
             backfills: Backfills::new(),
@@ -129,8 +134,15 @@ impl ShardState {
     }
 
     #[inline]
-    pub(super) fn ownership(&self) -> ShardOwnership {
-        self.ownership
+    pub(super) fn ownership(&self) -> &ShardOwnership {
+        &self.ownership
+    }
+
+    /// The shard of this broker that has the partition, or would have its replica.
+    #[inline]
+    pub(super) fn owner_of(&self, id: TopicPartition) -> ShardId {
+        self.metadata
+            .with_image(|image| self.ownership.owner_in(image, id))
     }
 
     #[inline]

@@ -98,7 +98,9 @@ impl ShardState {
             return;
         };
         let tier = || {
-            let leads = self.ownership().leader(image, id, owned.state()) == Leader::This;
+            // Only a new epoch fences the uploads and proposals of the partition's former shard.
+            let leads = self.ownership().leader(image, id, owned.state()) == Leader::This
+                && self.moves.led_before(id) != Some(owned.state().leader_epoch);
             let shard = Weak::clone(shard);
             shared.tier(id, partition, leads, || Rc::new(LeaderCalls { shard, id }))
         };

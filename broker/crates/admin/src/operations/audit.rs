@@ -115,6 +115,12 @@ fn describe(access: &Access, command: &Command) -> Vec<String> {
             }
             None => format!("cancel the reassignment of {}", it.partition),
         }),
+        Command::MoveToShards {
+            partitions,
+            validate_only: false,
+        } => each(partitions, |it| {
+            format!("move {} to shard {}", it.partition, it.shard.get())
+        }),
         Command::Drain {
             broker,
             drain,
@@ -157,6 +163,7 @@ fn error_codes(outcome: &Outcome) -> Vec<ErrorCode> {
         Outcome::ElectLeaders(results) => each(results, |(_, result)| code(result)),
         Outcome::Mirrors(results) => each(results, code),
         Outcome::Reassign(results) => each(results, code),
+        Outcome::MoveToShards(results) => each(results, code),
         Outcome::Drain(result) => vec![code(result)],
         Outcome::UnregisterBroker(result) => vec![code(result)],
         Outcome::Finalize(result) => vec![code(result)],

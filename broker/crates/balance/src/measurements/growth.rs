@@ -147,6 +147,10 @@ pub(crate) fn growth_of_new_log(config: &TopicConfig) -> u64 {
 }
 
 impl LogGrowth {
+    pub(super) fn append_rate(&self) -> f64 {
+        self.appends.per_second()
+    }
+
     fn add(&mut self, bytes: f64, seconds: f64) {
         self.measured_seconds += seconds;
         self.net.add(bytes, seconds);

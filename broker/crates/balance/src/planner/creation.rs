@@ -4,8 +4,8 @@
 //! the broker with the fewest leaders overall. The second replica, which leads after a failover,
 //! varies so that a failed broker's load spreads too.
 //!
-//! Each broker leads a consecutive range of partitions, because partitions map to shards
-//! round-robin by index ([`shard_of`]). Assigned round-robin to three brokers with three shards
+//! Each broker leads a consecutive range of partitions, because partitions without slots map to
+//! shards round-robin by index ([`shard_of`]). Assigned round-robin to three brokers with three shards
 //! each, all of a broker's leaders would land on one shard.
 //!
 //! [`shard_of`]: corelog_metadata::shard_of

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use corelog_metadata::{BrokerLoad, shard_of};
 
 use super::Assignment;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Partition};
 use crate::disk::Disk;
 
 /// The least that a partition weighs, in bytes a second, so that idle ones are spread too.
@@ -183,9 +183,11 @@ impl<'a> Loads<'a> {
     }
 
     fn shard(&self, partition: usize, broker: usize) -> usize {
-        let id = self.cluster.partitions[partition].id;
+        let Partition { id, slot, .. } = self.cluster.partitions[partition];
         let shards = self.cluster.brokers[broker].shards;
-        shard_of(id.topic_id, id.partition, shards).get().into()
+        shard_of(id.topic_id, id.partition, slot, shards)
+            .get()
+            .into()
     }
 }
 

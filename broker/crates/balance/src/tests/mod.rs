@@ -7,6 +7,7 @@ mod large;
 mod pacing;
 mod random;
 mod rules;
+mod shards;
 mod shifting_load;
 mod space;
 mod zones;

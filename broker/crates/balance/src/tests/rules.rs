@@ -345,7 +345,7 @@ fn a_busy_core_is_relieved_although_the_brokers_are_even() {
     for it in partitions {
         let core = (
             cluster.state(it).leader,
-            shard_of(it.topic_id, it.partition, 2),
+            shard_of(it.topic_id, it.partition, None, 2),
         );
         *led.entry(core).or_default() += 1;
     }
@@ -359,7 +359,7 @@ fn among_equal_brokers_the_one_with_the_quieter_core_takes_a_replica() {
         let leaving = cluster.create(&[[1, 4]], 1_000)[0];
         let others = cluster.create(&[[2], [2], [3], [3]], 1_000);
         cluster.pin(&others);
-        let shard = |it: &TopicPartition| shard_of(it.topic_id, it.partition, 2);
+        let shard = |it: &TopicPartition| shard_of(it.topic_id, it.partition, None, 2);
         // Both brokers have the same traffic, but only one on the core that matters.
         for it in others {
             let is_on_busy = cluster.state(it).leader == Some(id(busy));

@@ -4,11 +4,13 @@
 //! plan is made at a time.
 
 use std::cell::RefCell;
+use std::sync::Arc;
 
-use corelog_balance::Balancer;
+use corelog_balance::{Balancer, Round};
 use corelog_metadata::{ActionKind, PlanView};
 use corelog_runtime::{Instant, Notify, oneshot};
 
+use super::shards;
 use crate::automation::{describe_move, planned};
 use crate::handle::Controller;
 
@@ -24,7 +26,7 @@ pub(super) struct PreviewRequests {
 impl Controller {
     /// `None` if this node's term as the controller ends first.
     pub(crate) async fn request_preview(&self) -> Option<PlanView> {
-        if self.image().brokers.len() < 2 {
+        if !self.has_load_to_measure() {
             return Some(PlanView::default());
         }
         let (requests, (reply, response)) = (&self.balancing.previews, oneshot::channel());
@@ -46,10 +48,17 @@ impl Controller {
         let (mut inputs, measurements) = self.measure_round(began).await?;
         // An operator wants to know what would move before turning balancing on.
         inputs.settings.is_enabled = true;
-        let (round, vote) = self.plan_round(&mut balancer, &inputs, measurements).await;
+        let (round, vote) = match inputs.image.brokers.len() {
+            0 | 1 => (Round::default(), None),
+            _ => (self.plan_round(&mut balancer, &inputs, Arc::clone(&measurements))).await,
+        };
+        let slot_changes = match round.moves.is_empty() {
+            true => shards::plan(&balancer, &inputs, measurements).await,
+            false => Vec::new(),
+        };
         let automation = self.automation();
         let vote = vote.map(|it| planned(&automation, ActionKind::Vote, it.to_string()));
-        let moves = round.moves.iter().chain(&round.deferred).take(LISTED_MAX);
+        let moves = round.moves.iter().chain(&round.deferred);
         let moves = moves.enumerate().filter_map(|(index, it)| {
             let mut action = planned(
                 &automation,
@@ -61,13 +70,19 @@ impl Controller {
             }
             Some(action)
         });
+        let between_shards = slot_changes.iter().filter_map(|it| {
+            let what = shards::describe(&inputs.image, it)?;
+            Some(planned(&automation, ActionKind::Move, what))
+        });
+        let moves = moves.chain(between_shards).take(LISTED_MAX);
+        let count = round.moves.len() + round.deferred.len() + slot_changes.len();
         let unmet = round
             .unmet
             .iter()
             .map(|it| format!("{}; {}", it.what, it.remedy));
         Some(PlanView {
             actions: vote.into_iter().chain(moves).collect(),
-            omitted: (round.moves.len() + round.deferred.len()).saturating_sub(LISTED_MAX) as u64,
+            omitted: count.saturating_sub(LISTED_MAX) as u64,
             notes: round.waiting.iter().cloned().chain(unmet).collect(),
         })
     }

@@ -5,11 +5,10 @@ use std::collections::{HashMap, HashSet};
 use corelog_balance::{NewPartitions, Placer, PlacerInputs};
 use corelog_metadata::command::{CreatedTopic, NewTopic, Outcome, TopicError};
 use corelog_metadata::topic_name::{check_name, collision_key, may_collide};
-use corelog_metadata::{MetadataImage, MetadataRecord, OFFSETS_TOPIC, ShardLoads, is_internal};
-use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
+use corelog_metadata::{MetadataImage, MetadataRecord, OFFSETS_TOPIC, is_internal};
+use corelog_protocol::{ErrorCode, TopicId};
 
 use super::topic_configs::{check_agreement, explicit_configs};
-use super::topic_id::choose_topic_id;
 use super::{
     ControllerConfig, Decision, check_cluster_bound, check_topic_bound, named_twice,
     new_partitions, repeated, tiering,
@@ -43,7 +42,6 @@ struct Creation<'a> {
     collisions: HashMap<String, String>,
     partitions: usize,
     placer: Placer<'a>,
-    shard_loads: ShardLoads,
     records: Vec<MetadataRecord>,
 }
 
@@ -61,7 +59,6 @@ impl<'a> Creation<'a> {
             collisions: HashMap::new(),
             partitions: image.partition_count(),
             placer: Placer::new(image, loads),
-            shard_loads: image.shard_loads().clone(),
             records: Vec::new(),
         }
     }
@@ -134,9 +131,7 @@ impl<'a> Creation<'a> {
         };
         if !validate_only {
             let id = topic.id.filter(|id| !self.is_taken(*id));
-            created.id = id.unwrap_or_else(|| choose_topic_id(&self.shard_loads, &placed, new_id));
-            self.shard_loads
-                .add(created.id, PartitionIndex::ZERO, &placed);
+            created.id = id.unwrap_or_else(new_id);
             if topic.name == OFFSETS_TOPIC {
                 // Must precede the topic's record, in case a crash leaves only a prefix of the
                 // records.

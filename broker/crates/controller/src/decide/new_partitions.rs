@@ -95,7 +95,9 @@ pub(super) fn place(
             new.assignment.is_some() && image.feature_level >= BALANCE_LEVEL;
         partition
     });
-    Ok(partitions.collect())
+    let mut partitions = Vec::from_iter(partitions);
+    placer.choose_slots(new.topic, &mut partitions);
+    Ok(partitions)
 }
 
 /// Rejects an empty replica list, unregistered brokers and duplicates.

@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use corelog_metadata::shard_of;
 use corelog_protocol::{PartitionIndex, ShardId, TopicId};
 use corelog_runtime::{WriteHalf, now, thread_cpu_time};
 use corelog_shard::{ConnectionPermit, ConnectionState, ListenerKind, MigratedConnection};
+use corelog_types::TopicPartition;
 
 use super::connection::Connection;
 use super::fetch_session::MigratedSession;
@@ -37,11 +37,13 @@ impl Connection {
     /// Counts the bytes produced to a partition or fetched from it.
     #[inline]
     pub(super) fn record_traffic(&self, topic: TopicId, partition: PartitionIndex, bytes: usize) {
-        let shards = self.server.router.shards();
-        if shards > 1 && bytes > 0 {
-            self.affinity
-                .borrow_mut()
-                .record(shard_of(topic, partition, shards), bytes);
+        let router = &self.server.router;
+        if router.shards() > 1 && bytes > 0 {
+            let owner = router.owner_of(TopicPartition {
+                topic_id: topic,
+                partition,
+            });
+            self.affinity.borrow_mut().record(owner, bytes);
         }
     }
 

@@ -6,7 +6,7 @@
 //! between brokers. These nodes exist only in the Kafka protocol.
 
 use corelog_config::{BrokerConfig, THROTTLED_REPLICAS};
-use corelog_metadata::{KafkaPorts, MetadataImage, PartitionImage, shard_of};
+use corelog_metadata::{KafkaPorts, MetadataImage, PartitionImage};
 use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, ShardId, TopicId};
 
 use crate::local_address::LocalAddress;
@@ -221,8 +221,11 @@ impl<'a> NodeMap<'a> {
     }
 
     fn shard(self, topic: TopicId, partition: PartitionIndex, broker: BrokerId) -> ShardId {
-        let shards = self.image.brokers.get(&broker).map_or(1, |it| it.shards);
-        shard_of(topic, partition, shards)
+        let is_one_node = self.ports(broker).is_some_and(|it| it.ports.len() == 1);
+        match self.image.brokers.get(&broker).filter(|_| !is_one_node) {
+            Some(it) => self.image.shard_of(topic, partition, it.shards),
+            None => ShardId::new(0),
+        }
     }
 
     fn of_shard(self, broker: BrokerId, shard: ShardId) -> Option<Node<'a>> {

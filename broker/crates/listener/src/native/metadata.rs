@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use corelog_metadata::{MetadataImage, PartitionImage, TopicImage, shard_of};
+use corelog_metadata::{MetadataImage, PartitionImage, TopicImage};
 use corelog_protocol::native::messages::{
     BrokerInfo, MetadataRequest, MetadataResponse, PartitionMetadata, TopicMetadata, TopicSelector,
 };
@@ -140,7 +140,7 @@ pub fn leader_shard(
     leader: Option<BrokerId>,
 ) -> ShardId {
     match leader.and_then(|leader| image.brokers.get(&leader)) {
-        Some(broker) => shard_of(topic_id, index, broker.shards),
+        Some(broker) => image.shard_of(topic_id, index, broker.shards),
         None => ShardId::new(0),
     }
 }

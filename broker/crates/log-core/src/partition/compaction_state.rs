@@ -46,6 +46,10 @@ impl CompactionState {
         self.running.acquire(1).await
     }
 
+    pub fn is_running(&self) -> bool {
+        self.running.available() == 0
+    }
+
     /// Waits until this log is not being compacted. Marking the log as deleted aborts its
     /// compaction.
     pub async fn ended(&self) {

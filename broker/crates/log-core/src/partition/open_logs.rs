@@ -75,6 +75,22 @@ impl OpenLogs {
         Some(log)
     }
 
+    /// What checkpoints record for a partition whose log is not open, if anything.
+    pub fn removed(&self, id: TopicPartition) -> Option<PartitionStart> {
+        self.removed_logs.borrow().get(&id).cloned()
+    }
+
+    /// Sets what checkpoints record for a partition that moves between shards. They omit one
+    /// without a state.
+    pub fn set_removed(&self, id: TopicPartition, start: Option<PartitionStart>) {
+        assert!(self.get(id).is_none(), "a log is closed while it moves");
+        let mut removed = self.removed_logs.borrow_mut();
+        match start {
+            Some(start) => removed.insert(id, start),
+            None => removed.remove(&id),
+        };
+    }
+
     /// The checkpoint entries of removed logs. They override the stale entries in
     /// `start.checkpoint`.
     pub fn removed_logs(&self) -> Vec<(TopicPartition, PartitionStart)> {

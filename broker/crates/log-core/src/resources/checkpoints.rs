@@ -33,6 +33,8 @@ pub struct CheckpointRequests {
     uncovered_rolls: Cell<usize>,
     /// How far the running checkpoint lags behind appends. At 1 the next group waits for it.
     pub backlog: Cell<f64>,
+    /// Logs are written out for a move to another shard, and their producers wait.
+    pub is_releasing: Cell<bool>,
     /// Whether checkpoints use the format with manifests.
     pub keep_manifests: Cell<bool>,
 }
@@ -52,6 +54,7 @@ impl CheckpointRequests {
             new_rolls: Cell::new(0),
             uncovered_rolls: Cell::new(0),
             backlog: Cell::new(0.0),
+            is_releasing: Cell::new(false),
             keep_manifests: Cell::new(false),
         }
     }
@@ -102,6 +105,7 @@ impl CheckpointRequests {
     pub fn is_awaited(&self) -> bool {
         self.backlog.get() >= 1.0
             || self.forced.get() > self.durable.current()
+            || self.is_releasing.get()
             || self.under_way.has_line()
     }
 

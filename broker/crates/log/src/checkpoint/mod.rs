@@ -9,6 +9,7 @@ mod active_indexes;
 mod caches;
 pub(crate) mod format;
 mod invariants;
+mod moves;
 mod pace;
 mod schedule;
 
@@ -58,6 +59,8 @@ pub(crate) struct Checkpointer {
     progress: Rc<ProgressFile>,
     /// When the last checkpoint began.
     began: Cell<Instant>,
+    /// The last group that the checkpoint on disk covers.
+    covered: Cell<u64>,
 }
 
 /// Why a checkpoint failed.
@@ -150,6 +153,7 @@ impl Checkpointer {
             journal: Rc::clone(journal),
             progress: Rc::clone(progress),
             began: Cell::new(now()),
+            covered: Cell::new(0),
         })
     }
 
@@ -177,46 +181,11 @@ impl Checkpointer {
         let period = self.began.replace(now()).elapsed();
         let pace = CheckpointPace::new(resources, &self.journal, included.len(), period);
         let written = self.write_out_all(included, scope, &pace).await?;
-        // Fsync the journal first: recovery takes a trimmed segment as proof that the journal or a
-        // checkpoint mentions it. See `recovery::omitted`.
-        commit_queue.flush_allocated().await?;
-        for it in &written {
-            assert_covers(&it.log_snapshot.start, &it.log.state(), covered);
-        }
-        let finished = written.iter().flat_map(WrittenLog::finished);
-        self.trim_segments(finished.collect()).await?;
-        if !is_planted(Canary::RecycleBeforeSegmentSync) {
-            let changes: Vec<_> = written.iter().flat_map(WrittenLog::changes).collect();
-            self.sync(&changes, &pace).await?;
-            assert!(
-                changes.iter().all(|(it, changes)| it.has_synced(*changes)),
-                "the journal keeps a segment's bytes until it is fsynced"
-            );
-        }
-        let ends = written.iter();
-        let ends = ends.map(|it| (&*it.log, it.log_snapshot.start.next_offset));
-        write_txn_indexes(&ends.collect::<Vec<_>>()).await?;
-        if scope == Scope::Everything {
-            // Back up each log's last block, in case the final write to it turns out corrupt.
-            let logs: Vec<_> = written.iter().map(|it| Rc::clone(&it.log)).collect();
-            self.save_partial_blocks(&logs).await?;
-        }
-        let closed = written.iter().flat_map(|it| &it.closed);
-        caches::write_checksums(&resources.storage, closed).await?;
-        let finalized: Vec<(Rc<PartitionLog>, LogSnapshot)> = stream::iter(written)
-            .map(|written| self.finalize(written))
-            .buffer_unordered(CONCURRENCY)
-            .collect()
-            .await;
+        let finalized = self.make_durable(written, covered, scope, &pace).await?;
         resources.wait_for_operations(FILE_OPERATIONS).await;
-        let bytes = self.describe(covered, &finalized).encode();
-        // The checkpoint knows of no later group.
-        self.progress.record_through(commit_queue.formed() + 1);
-        let path = ShardFile::Checkpoint.path(resources.shard);
-        let replaced = resources.storage.replace_file(&path, &bytes).await;
-        replaced.map_err(CheckpointError::of_write(path))?;
+        let bytes = self.replace_file(covered, &finalized).await?;
         if scope == Scope::Changes {
-            self.update_reserve_needs(bytes.len() as u64);
+            self.update_reserve_needs(bytes);
         }
         for (log, log_snapshot) in finalized {
             log.checkpoint_written(log_snapshot);
@@ -233,6 +202,65 @@ impl Checkpointer {
             self.evict_active_indexes(&unchanged).await;
         }
         Ok(())
+    }
+
+    /// Fsyncs what was written out, and writes the logs' other files. Returns their new states.
+    async fn make_durable(
+        &self,
+        written: Vec<WrittenLog>,
+        covered: u64,
+        scope: Scope,
+        pace: &CheckpointPace<'_>,
+    ) -> Result<Vec<(Rc<PartitionLog>, LogSnapshot)>, CheckpointError> {
+        let resources = &*self.resources;
+        // Fsync the journal first: recovery takes a trimmed segment as proof that the journal or a
+        // checkpoint mentions it. See `recovery::omitted`.
+        resources.commit_queue.flush_allocated().await?;
+        for it in &written {
+            assert_covers(&it.log_snapshot.start, &it.log.state(), covered);
+        }
+        let finished = written.iter().flat_map(WrittenLog::finished);
+        self.trim_segments(finished.collect()).await?;
+        if !is_planted(Canary::RecycleBeforeSegmentSync) {
+            let changes: Vec<_> = written.iter().flat_map(WrittenLog::changes).collect();
+            self.sync(&changes, pace).await?;
+            assert!(
+                changes.iter().all(|(it, changes)| it.has_synced(*changes)),
+                "the journal keeps a segment's bytes until it is fsynced"
+            );
+        }
+        let ends = written.iter();
+        let ends = ends.map(|it| (&*it.log, it.log_snapshot.start.next_offset));
+        write_txn_indexes(&ends.collect::<Vec<_>>()).await?;
+        if scope == Scope::Everything {
+            // Back up each log's last block, in case the final write to it turns out corrupt.
+            let logs: Vec<_> = written.iter().map(|it| Rc::clone(&it.log)).collect();
+            self.save_partial_blocks(&logs).await?;
+        }
+        let closed = written.iter().flat_map(|it| &it.closed);
+        caches::write_checksums(&resources.storage, closed).await?;
+        let finalized = stream::iter(written)
+            .map(|written| self.finalize(written))
+            .buffer_unordered(CONCURRENCY);
+        Ok(finalized.collect().await)
+    }
+
+    /// Returns the size of the new checkpoint file.
+    async fn replace_file(
+        &self,
+        covered: u64,
+        finalized: &[(Rc<PartitionLog>, LogSnapshot)],
+    ) -> Result<u64, CheckpointError> {
+        let resources = &*self.resources;
+        let bytes = self.describe(covered, finalized).encode();
+        // The checkpoint knows of no later group.
+        self.progress
+            .record_through(resources.commit_queue.formed() + 1);
+        let path = ShardFile::Checkpoint.path(resources.shard);
+        let replaced = resources.storage.replace_file(&path, &bytes).await;
+        replaced.map_err(CheckpointError::of_write(path))?;
+        self.covered.set(covered);
+        Ok(bytes.len() as u64)
     }
 
     /// Writes out the logs one after the other, the largest tail first.

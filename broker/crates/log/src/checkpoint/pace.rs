@@ -24,7 +24,8 @@ const HURRIED_BACKLOG: f64 = 0.25;
 
 pub(super) struct CheckpointPace<'a> {
     resources: &'a Resources,
-    progress: CheckpointGuard<'a>,
+    /// `None` if it frees no journal file, and is not paced.
+    progress: Option<CheckpointGuard<'a>>,
     pacer: Pacer,
     fsyncs_per_second: f64,
 }
@@ -46,18 +47,27 @@ impl<'a> CheckpointPace<'a> {
         let longest = longest.div_f64(resources.disk.share_of(1.0));
         Self {
             resources,
-            progress: journal.begin_checkpoint(logs),
+            progress: Some(journal.begin_checkpoint(logs)),
             pacer: Pacer::default(),
             fsyncs_per_second: FSYNCS_PER_LOG as f64 / interval.min(longest).as_secs_f64(),
         }
     }
 
+    pub(super) fn unpaced(resources: &'a Resources) -> Self {
+        Self {
+            resources,
+            progress: None,
+            pacer: Pacer::default(),
+            fsyncs_per_second: f64::INFINITY,
+        }
+    }
+
     /// Waits until the next log may be written out.
     pub(super) async fn next_log(&self) {
-        let rate = || self.rate_unless(self.is_hurried() || self.progress.backlog() > 0.0);
+        let rate = || self.rate_unless(self.is_hurried() || self.backlog() > 0.0);
         self.pacer.wait(FSYNCS_PER_LOG, rate).await;
         self.resources.wait_for_write_out().await;
-        self.progress.step();
+        self.progress.iter().for_each(CheckpointGuard::step);
     }
 
     pub(super) async fn next_fsync(&self) {
@@ -68,7 +78,11 @@ impl<'a> CheckpointPace<'a> {
     }
 
     pub(super) fn is_hurried(&self) -> bool {
-        self.resources.are_write_outs_urgent() || self.progress.backlog() >= HURRIED_BACKLOG
+        self.resources.are_write_outs_urgent() || self.backlog() >= HURRIED_BACKLOG
+    }
+
+    fn backlog(&self) -> f64 {
+        self.progress.as_ref().map_or(1.0, CheckpointGuard::backlog)
     }
 
     fn rate_unless(&self, is_late: bool) -> f64 {

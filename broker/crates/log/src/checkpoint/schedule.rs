@@ -22,8 +22,8 @@ use crate::LogFailure;
 
 /// Retry backoff on a full disk.
 const RETRY: Duration = Duration::from_secs(1);
-/// Retry backoff for the final checkpoint, which shutdown waits for.
-const LAST_RETRY: Duration = Duration::from_millis(200);
+/// Retry backoff for the checkpoints that a shutdown or a move waits for.
+pub(super) const LAST_RETRY: Duration = Duration::from_millis(200);
 
 impl Checkpointer {
     /// Writes a checkpoint whenever one is requested, until the logs stop.

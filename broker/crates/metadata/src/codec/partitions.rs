@@ -8,7 +8,7 @@ use corelog_types::{Field, put_count, put_list};
 use super::RecordError;
 use super::reader::Reader;
 use crate::{
-    BalanceRule, DrainMove, LogReport, LogSummary, PartitionChange, PartitionImage, Placement,
+    BalanceRule, DrainMove, LogReport, LogSummary, PartitionChange, PartitionImage, Placement, Slot,
 };
 
 /// Bits that say which fields a change holds.
@@ -38,9 +38,13 @@ const FIELDS_OF_VERSION_5: u16 = FIELDS_OF_VERSION_4 | PLACEMENT;
 
 /// In place of a rule.
 const NOT_MOVED_BY_RULE: u8 = 0;
+const NO_SLOT: i32 = -1;
 
 /// The oldest version that can encode all `partitions`.
 pub(super) fn version_of_partitions(partitions: &[PartitionImage]) -> u8 {
+    if partitions.iter().any(|it| it.slot().is_some()) {
+        return 7;
+    }
     if partitions
         .iter()
         .any(|it| !it.placement.drain_moves.is_empty())
@@ -75,6 +79,9 @@ pub(super) fn version_of_partitions(partitions: &[PartitionImage]) -> u8 {
 /// As [`version_of_partitions`].
 pub(super) fn version_of_changes(changes: &[PartitionChange]) -> u8 {
     let mut placements = changes.iter().filter_map(|it| it.placement.as_ref());
+    if (placements.clone()).any(|it| it.first_slot.or(it.moved_slot).is_some()) {
+        return 7;
+    }
     if placements.any(|it| !it.drain_moves.is_empty()) {
         return 6;
     }
@@ -183,6 +190,11 @@ fn write_placement(version: u8, placement: &Placement, out: &mut Vec<u8>) {
             it.to.put(out);
         }
     }
+    if version > 6 {
+        for slot in [placement.first_slot, placement.moved_slot] {
+            slot.map_or(NO_SLOT, |it| it.0.into()).put(out);
+        }
+    }
 }
 
 fn read_placement(version: u8, body: &mut Reader<'_>) -> Result<Placement, RecordError> {
@@ -202,12 +214,31 @@ fn read_placement(version: u8, body: &mut Reader<'_>) -> Result<Placement, Recor
             drain_moves.push(DrainMove { from, to });
         }
     }
+    let mut read_slot = |what| match version > 6 {
+        true => read_slot(body, what),
+        false => Ok(None),
+    };
     Ok(Placement {
         is_pinned,
         moved_by,
         original_order,
         drain_moves,
+        first_slot: read_slot("first slot")?,
+        moved_slot: read_slot("slot of the last move")?,
     })
+}
+
+fn read_slot(body: &mut Reader<'_>, what: &'static str) -> Result<Option<Slot>, RecordError> {
+    match body.get::<i32>(what)? {
+        NO_SLOT => Ok(None),
+        number => match u16::try_from(number) {
+            Ok(slot) => Ok(Some(Slot(slot))),
+            Err(_) => Err(RecordError::OutOfRange {
+                what,
+                found: number.into(),
+            }),
+        },
+    }
 }
 
 fn write_reports(reports: &[LogReport], out: &mut Vec<u8>) {

@@ -1,6 +1,6 @@
 //! Arguments and results of the commands for ISR changes, elections, reassignments and drains.
 
-use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
+use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, ShardId, TopicId};
 use serde::{Deserialize, Serialize};
 
 use crate::{Incarnation, LogSummary};
@@ -63,6 +63,13 @@ pub struct Reassignment {
     pub partition: NamedPartition,
     /// The target replicas, preferred leader first. `None` cancels the reassignment in progress.
     pub replicas: Option<Vec<BrokerId>>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ShardMove {
+    pub partition: NamedPartition,
+    /// A shard of the partition's leader, or of its preferred leader while it has none.
+    pub shard: ShardId,
 }
 
 /// What a reassignment or its cancellation does to the partition's pin.

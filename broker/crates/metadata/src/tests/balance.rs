@@ -8,7 +8,7 @@ fn placed(is_pinned: bool, moved_by: Option<BalanceRule>) -> PartitionImage {
             is_pinned,
             moved_by,
             original_order: moved_by.iter().map(|_| BrokerId::new(1)).collect(),
-            drain_moves: Vec::new(),
+            ..Placement::default()
         },
         ..PartitionImage::with_replicas(&[BrokerId::new(1)])
     }
@@ -81,4 +81,30 @@ fn a_snapshot_keeps_whether_the_cluster_balances_by_default() {
             !records.is_empty()
         );
     }
+}
+
+#[test]
+fn slots_have_the_bytes_of_the_fixture() {
+    let mut created = placed(false, None);
+    created.placement.first_slot = Some(Slot(u16::MAX));
+    let mut moved = created.clone();
+    moved.placement.moved_slot = Some(Slot(0));
+    assert_eq!(moved.slot(), Some(Slot(0)));
+    let changed = MetadataRecord::PartitionsChanged {
+        id: TOPIC,
+        changes: vec![PartitionChange::between(
+            PartitionIndex::ZERO,
+            &created,
+            &moved,
+        )],
+    };
+    let added = MetadataRecord::PartitionsAdded {
+        id: TOPIC,
+        first: PartitionIndex::ZERO,
+        partitions: vec![created],
+    };
+    assert_as_in_fixture(
+        include_str!("../../../../fixtures/metadata_records_slots.hex"),
+        vec![("partitions_changed", changed), ("partitions_added", added)],
+    );
 }

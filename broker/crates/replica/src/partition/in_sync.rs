@@ -211,6 +211,10 @@ impl IsrTracker {
         self.follower(broker).is_some_and(FollowerState::counts)
     }
 
+    pub(super) fn has_proposal(&self) -> bool {
+        self.proposed.is_some()
+    }
+
     /// Whether `review` can be skipped until the log grows or a follower reports.
     pub(super) fn is_settled(&self) -> bool {
         let is_settled = |it: &FollowerState| match it.is_member {

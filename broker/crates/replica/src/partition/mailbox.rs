@@ -138,6 +138,11 @@ impl Mailbox {
         !self.has_produces() && !self.has_follower_commands()
     }
 
+    /// Whether it has no produce, not even a parked one.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.count.get() == 0
+    }
+
     pub(crate) fn has_produces(&self) -> bool {
         self.count.get() > 0 && !self.produces.borrow().is_empty()
     }

@@ -19,6 +19,7 @@
 //! | `following`, `follower` | truncation and appends on a follower |
 //! | `tiering`, `remote_reading`, `local_retention` | records in an object store |
 //! | `leader_lease`, `final_responses`, `leader_transfer` | fencing a deposed leader; planned leader changes |
+//! | `shard_move` | closing for a move to another shard |
 //!
 //! The transport between replicas is in the broker's `replication` module. The methods it calls are
 //! internal, hidden from the documentation, and may change.
@@ -65,6 +66,7 @@ mod rereading;
 mod retention;
 mod rewriting;
 mod roles;
+mod shard_move;
 mod shared_records;
 mod submitted;
 mod task;

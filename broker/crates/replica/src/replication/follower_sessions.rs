@@ -39,6 +39,7 @@ pub(super) struct FollowerSessions {
     /// Partitions without a session, ordered by retry time.
     backing_off: BTreeSet<(Instant, TopicPartition)>,
     sessions: BTreeMap<u64, FollowerSession>,
+    ended_for_move: Vec<TopicPartition>,
     /// Bounded: a session adds only a few, and sessions start only when a frame is filled.
     reports: VecDeque<(u64, FollowerMessage)>,
     /// Credit to return to the leader, and how much of it counts against this broker's throttle.
@@ -98,6 +99,7 @@ impl FollowerSessions {
             members: BTreeMap::new(),
             backing_off: BTreeSet::new(),
             sessions: BTreeMap::new(),
+            ended_for_move: Vec::new(),
             reports: VecDeque::new(),
             freed: 0,
             throttled: 0,
@@ -146,6 +148,17 @@ impl FollowerSessions {
         }
         self.reports.clear();
         (self.freed, self.throttled) = (0, 0);
+    }
+
+    /// Whether the partition has a session that has passed its divergence check.
+    pub(super) fn is_agreed(&self, id: TopicPartition) -> bool {
+        let state = self.members.get(&id).map(|it| it.state);
+        matches!(state, Some(State::Active(number)) if self.sessions[&number].is_agreed)
+    }
+
+    /// The partitions whose sessions have ended while their leaders move to other shards.
+    pub(super) fn take_ended_for_move(&mut self) -> Vec<TopicPartition> {
+        std::mem::take(&mut self.ended_for_move)
     }
 
     pub(super) fn partition_of(&self, number: u64) -> Option<TopicPartition> {
@@ -413,6 +426,9 @@ impl FollowerSessions {
             .entry(id)
             .and_modify(|member| member.state = State::BackoffUntil(until));
         self.backing_off.insert((until, id));
+        if self.following.awaits_leader_move(id) {
+            self.ended_for_move.push(id);
+        }
     }
 }
 

@@ -1,11 +1,14 @@
 //! Maps the partitions that this shard follows to the leader links that replicate them.
+//!
+//! When the metadata moves a partition to another shard of its leader, the session stays with the old
+//! shard until that ends it. The leader needs its followers to complete its last produces there.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use corelog_protocol::{BrokerId, LeaderEpoch, RouteHint, ShardId};
-use corelog_runtime::{Task, spawn};
+use corelog_runtime::{Notify, Task, spawn};
 use corelog_types::TopicPartition;
 
 use super::ReplicationContext;
@@ -26,13 +29,17 @@ pub(super) struct FollowerLinks {
     assignments: RefCell<BTreeMap<TopicPartition, LinkAssignment>>,
     links: RefCell<BTreeMap<Route, RunningLink>>,
     /// Shared by all links, so that the leader can order sessions across connections.
-    next_session_id: Cell<u64>,
+    pub(super) next_session_id: Cell<u64>,
+    /// Notified when a partition has followed its leader to another shard.
+    pub(super) leader_moved: Notify,
 }
 
 struct LinkAssignment {
     partition: Rc<Partition>,
     route: Route,
     epoch: LeaderEpoch,
+    /// The leader's shard for the next session, if that is another.
+    next_shard: Option<ShardId>,
 }
 
 impl FollowerLinks {
@@ -43,6 +50,7 @@ impl FollowerLinks {
             assignments: RefCell::default(),
             links: RefCell::default(),
             next_session_id: Cell::new(0),
+            leader_moved: Notify::new(),
         })
     }
 
@@ -53,19 +61,21 @@ impl FollowerLinks {
         leader: RouteHint,
         epoch: LeaderEpoch,
     ) {
-        let is_same = |assignment: &LinkAssignment| {
-            (assignment.route.0, assignment.route.1, assignment.epoch)
-                == (leader.broker, leader.shard, epoch)
-                && Rc::ptr_eq(&assignment.partition, partition)
-        };
-        if self.assignments.borrow().get(&id).is_some_and(is_same) {
-            return;
+        if let Some(known) = self.assignments.borrow_mut().get_mut(&id)
+            && (known.route.0, known.epoch) == (leader.broker, epoch)
+            && Rc::ptr_eq(&known.partition, partition)
+        {
+            known.next_shard = Some(leader.shard).filter(|it| *it != known.route.1);
+            if known.next_shard.is_none() || self.links.borrow()[&known.route].0.is_agreed(id) {
+                return;
+            }
         }
         self.remove(id);
         let assignment = LinkAssignment {
             partition: Rc::clone(partition),
             route: (leader.broker, leader.shard, Priority::InSync),
             epoch,
+            next_shard: None,
         };
         self.put(id, assignment);
     }
@@ -78,6 +88,22 @@ impl FollowerLinks {
     pub(super) fn change_priority(self: &Rc<Self>, id: TopicPartition, priority: Priority) {
         if let Some(mut assignment) = self.take(id) {
             assignment.route.2 = priority;
+            self.put(id, assignment);
+        }
+    }
+
+    pub(super) fn awaits_leader_move(&self, id: TopicPartition) -> bool {
+        let assignments = self.assignments.borrow();
+        assignments
+            .get(&id)
+            .is_some_and(|it| it.next_shard.is_some())
+    }
+
+    /// Called for a partition without a session. Moves it to its leader's next shard, if there is one.
+    pub(super) fn follow_moved_leader(self: &Rc<Self>, id: TopicPartition) {
+        if self.awaits_leader_move(id)
+            && let Some(assignment) = self.take(id)
+        {
             self.put(id, assignment);
         }
     }
@@ -108,10 +134,16 @@ impl FollowerLinks {
     fn take(&self, id: TopicPartition) -> Option<LinkAssignment> {
         let assignment = self.assignments.borrow_mut().remove(&id)?;
         self.links.borrow()[&assignment.route].0.remove(id);
+        if assignment.next_shard.is_some() {
+            self.leader_moved.notify_waiters();
+        }
         Some(assignment)
     }
 
-    fn put(self: &Rc<Self>, id: TopicPartition, assignment: LinkAssignment) {
+    fn put(self: &Rc<Self>, id: TopicPartition, mut assignment: LinkAssignment) {
+        if let Some(shard) = assignment.next_shard.take() {
+            assignment.route.1 = shard;
+        }
         let mut links = self.links.borrow_mut();
         let (link, _) = links.entry(assignment.route).or_insert_with(|| {
             let link = LeaderLink::new(Rc::clone(self), assignment.route);

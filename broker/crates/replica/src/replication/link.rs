@@ -91,6 +91,17 @@ impl LeaderLink {
         self.follower_sessions.borrow_mut().remove(id);
     }
 
+    pub(super) fn is_agreed(&self, id: TopicPartition) -> bool {
+        self.follower_sessions.borrow().is_agreed(id)
+    }
+
+    fn follow_moved_leaders(&self) {
+        let ended = self.follower_sessions.borrow_mut().take_ended_for_move();
+        for id in ended {
+            self.following.follow_moved_leader(id);
+        }
+    }
+
     pub(super) fn interrupt(&self) {
         self.interrupted.notify_waiters();
     }
@@ -105,6 +116,7 @@ impl LeaderLink {
                     context.lost_leaders.borrow_mut().forget(leader);
                     let Err(ended) = self.run_connection(stream).await;
                     self.follower_sessions.borrow_mut().connection_ended();
+                    self.follow_moved_leaders();
                     if matches!(ended, StreamError::Retired) {
                         continue;
                     }
@@ -329,6 +341,7 @@ impl LeaderLink {
         loop {
             let now = now();
             items.clear();
+            self.follow_moved_leaders();
             let is_drained = self.follower_sessions.borrow_mut().fill(&mut items, now);
             if !self.follower_sessions.borrow().is_empty() {
                 needed_at = now;

@@ -206,6 +206,30 @@ impl Replication {
         }
     }
 
+    /// Whether a follower's leader has yet to leave the shard from which the metadata has moved it.
+    pub fn awaits_leader_move(&self, id: TopicPartition) -> bool {
+        self.running()
+            .is_some_and(|it| it.following.awaits_leader_move(id))
+    }
+
+    /// Resolves when [that wait](Self::awaits_leader_move) ends for any partition.
+    pub async fn leader_moved(&self) {
+        match self.running() {
+            Some(started) => started.following.leader_moved.notified().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Numbers later sessions from at least `least`, and returns the next number. A leader takes a
+    /// lower number for a late session, so a shard continues those of a follower that moves to it.
+    pub fn raise_session_number(&self, least: u64) -> u64 {
+        self.running().map_or(least, |started| {
+            let next = &started.following.next_session_id;
+            next.update(|it| it.max(least));
+            next.get()
+        })
+    }
+
     /// Stops following and schedules the replica's quarantine, because its log cannot be repaired.
     pub fn give_up(&self, id: TopicPartition, reason: &str) {
         if let Some(started) = self.running() {

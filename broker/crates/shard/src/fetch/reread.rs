@@ -8,7 +8,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use corelog_metadata::shard_of;
 use corelog_replica::partition::{CopiedData, FetchedData, RecordLocations, RecordRange};
 use corelog_runtime::{now, remote, sleep, spawn, timeout};
 use corelog_types::{ApiError, TopicPartition};
@@ -119,7 +118,7 @@ impl Router {
         locations: &RecordLocations,
         range: &RecordRange,
     ) -> RereadResult {
-        let owner = shard_of(id.topic_id, id.partition, self.shards());
+        let owner = self.owner_of(id);
         let copy = if owner == self.shard_id() {
             read(&self.shard, id, range).await?
         } else {

@@ -136,8 +136,10 @@ impl FetchSession {
             PartitionLocation::NotLeader(leader) => return reject(not_leader_outcome(leader)),
             PartitionLocation::Unavailable(error) => return reject(Outcome::rejected(error, None)),
         };
-        entry.owner = Some(owner);
+        let former = entry.owner.replace(owner).filter(|it| *it != owner);
+        let former = former.map(|shard| (shard, entry.key));
         plan.add(place, entry, owner);
+        self.entries.removed.extend(former);
     }
 
     /// Adds a result. Several shards may each return an oversized batch, so the response's limit is

@@ -11,7 +11,7 @@ use corelog_log::MemoryWait;
 use corelog_metadata::MetadataImage;
 use corelog_protocol::{FetchPartition, IsolationLevel, ShardId};
 use corelog_replica::partition::{FetchOutcome, SharedRecords};
-use corelog_runtime::{Alarm, Instant, Permit, Semaphore, now, sleep_until};
+use corelog_runtime::{Alarm, Instant, Permit, Semaphore, now, sleep_until, timeout};
 
 use super::entries::Entries;
 use super::handles::{EntryResult, ForwardedRead, Handles, ReadOptions, ShardRead};
@@ -30,6 +30,10 @@ const MEMORY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// The longest that a fetch holds back an error of the object store.
 const STORE_ERROR_WAIT: Duration = Duration::from_secs(1);
+
+/// How long a fetch waits for a partition that moves to another shard. An error would make the
+/// consumer back off for longer than a move takes.
+const MOVE_WAIT: Duration = Duration::from_millis(500);
 
 /// The partitions that a consumer reads, each in a *slot* that the caller numbers from 0.
 pub struct FetchSession {
@@ -185,6 +189,7 @@ impl FetchSession {
             memory_deadline: deadline,
             received_at: time,
         };
+        let mut move_deadline = None;
         loop {
             self.check_preferred_replicas();
             let attached = self.take_reports();
@@ -192,6 +197,15 @@ impl FetchSession {
             if missing_bytes > 0 && time < deadline && self.entries.removed.is_empty() {
                 drop(attached);
                 self.wait(missing_bytes, deadline).await;
+                time = now();
+                continue;
+            }
+            if self.reads_moving_partition()
+                && time < *move_deadline.get_or_insert(time + MOVE_WAIT)
+            {
+                drop(attached);
+                let released = self.router.shard.moves.held.released();
+                let _ = Box::pin(timeout(MOVE_WAIT, released)).await;
                 time = now();
                 continue;
             }
@@ -262,6 +276,12 @@ impl FetchSession {
     /// The outcome of a slot that the last fetch did not return.
     pub fn unchanged(&self, slot: usize) -> Option<FetchOutcome> {
         self.entries.get(slot).map(|it| self.without_records(it))
+    }
+
+    #[inline]
+    fn reads_moving_partition(&self) -> bool {
+        let held = &self.router.shard.moves.held;
+        !held.is_empty() && self.entries.listed().any(|it| held.contains(it.id()))
     }
 
     /// Whether waiting longer is pointless.

@@ -70,6 +70,11 @@ impl ProduceForwarding {
         self.bytes.get() >= FULL_BYTES
     }
 
+    #[inline]
+    pub(super) fn has_queue(&self, id: TopicPartition) -> bool {
+        self.queues.borrow().contains_key(&id)
+    }
+
     pub(super) async fn wait_for_capacity(&self) {
         while self.is_full() {
             self.capacity_freed.notified().await;
@@ -122,7 +127,7 @@ impl ShardState {
     #[inline]
     pub(super) fn must_forward(&self, id: TopicPartition, open: Option<&Partition>) -> bool {
         // Even if this broker leads again, nothing may overtake the queue.
-        self.produce_forwarding.queues.borrow().contains_key(&id)
+        self.produce_forwarding.has_queue(id)
             || open.is_none_or(|it| it.epoch_if_leader().is_none()) && self.is_led_elsewhere(id)
     }
 

@@ -8,7 +8,6 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_metadata::shard_of;
 use corelog_protocol::{ErrorCode, ShardId};
 use corelog_runtime::{Instant, now, sleep_until, timeout, yield_now};
 use corelog_types::{ApiError, TopicPartition};
@@ -149,14 +148,7 @@ impl<'a> Fetch<'a> {
 
     /// Asks each shard at most once. A partition that has had its turn moves to the back.
     async fn ask_ready_partitions(&mut self) {
-        let shards = self.router.shards();
-        let with_owner = |id: TopicPartition| {
-            (
-                id,
-                shard_of(id.topic_id, id.partition, shards),
-                Turn::Unasked,
-            )
-        };
+        let with_owner = |id| (id, self.router.owner_of(id), Turn::Unasked);
         let mut order = Vec::from_iter(self.session.ready.drain(..).map(with_owner));
         while let Some(&(_, shard, _)) = order.iter().find(|it| it.2 == Turn::Unasked)
             && !self.budget.is_spent()

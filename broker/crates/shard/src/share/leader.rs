@@ -72,7 +72,8 @@ impl Router {
             },
             PartitionLocation::NotLeader(leader) => Err(not_leader(leader)),
             PartitionLocation::Unavailable(error) => Err(error),
-            PartitionLocation::OtherShard(_) => unreachable!("a session asks the owning shard"),
+            // It has moved since the session asked.
+            PartitionLocation::OtherShard(_) => Err(leader_changed()),
         }
     }
 }

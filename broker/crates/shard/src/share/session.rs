@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use corelog_config::ShareGroupConfig;
 use corelog_coordinator::share::Acknowledgement;
-use corelog_metadata::shard_of;
 use corelog_protocol::{ErrorCode, ShardId, TopicId};
 use corelog_runtime::remote::{self, ReplyReceiver, ReplySender};
 use corelog_runtime::{Instant, now};
@@ -118,7 +117,7 @@ impl Router {
                 session.deny(check_read, &mut left, &mut outcomes);
                 session.suspect_reset_if_silent(self, received_at);
             }
-            let requests = session.split(self.shards(), acknowledgements, is_renew, left);
+            let requests = session.split(self, acknowledgements, is_renew, left);
             self.acknowledge_on_shards(requests, &mut outcomes).await;
             if let Some(params) = fetch {
                 Fetch::new(self, session, params, received_at, &mut outcomes)
@@ -308,19 +307,19 @@ impl ShareSession {
     /// Divides the acknowledgements and the forgotten partitions among their shards.
     fn split(
         &mut self,
-        shards: u16,
+        router: &Router,
         acknowledgements: Vec<(TopicPartition, Vec<Acknowledgement>)>,
         is_renew: bool,
         forgotten: Vec<TopicPartition>,
     ) -> Vec<(ShardId, AcknowledgeRequest)> {
         let mut requests = Vec::new();
         for (id, batches) in acknowledgements {
-            let request = self.request_for(&mut requests, id, shards);
+            let request = self.request_for(&mut requests, id, router);
             request.is_renew = is_renew;
             request.partitions.push((id, batches));
         }
         for id in forgotten {
-            self.request_for(&mut requests, id, shards)
+            self.request_for(&mut requests, id, router)
                 .forgotten
                 .push(id);
         }
@@ -331,9 +330,9 @@ impl ShareSession {
         &self,
         requests: &'a mut Vec<(ShardId, AcknowledgeRequest)>,
         id: TopicPartition,
-        shards: u16,
+        router: &Router,
     ) -> &'a mut AcknowledgeRequest {
-        let shard = shard_of(id.topic_id, id.partition, shards);
+        let shard = router.owner_of(id);
         let index = requests.iter().position(|it| it.0 == shard);
         let index = index.unwrap_or_else(|| {
             requests.push((shard, AcknowledgeRequest::new(Arc::clone(&self.handle))));

@@ -10,7 +10,6 @@
 use std::time::Duration;
 
 use corelog_coordinator::transaction::TransactionSummary;
-use corelog_metadata::shard_of;
 use corelog_protocol::{ErrorCode, Offset, TransactionOutcome, TransactionState};
 use corelog_replica::partition::{Partition, ReadFrom};
 use corelog_runtime::expiry_millis;
@@ -102,7 +101,7 @@ impl Router {
             coordinator_epoch: None,
             leader_epoch: None,
         };
-        let shard = shard_of(partition.topic_id, partition.partition, self.shards());
+        let shard = self.owner_of(partition);
         let written = self.write_txn_markers(shard, vec![(partition, marker)]);
         written.await.into_iter().collect::<Result<(), _>>()?;
         self.metrics().transactions_hanging_aborted.increment();

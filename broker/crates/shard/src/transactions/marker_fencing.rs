@@ -11,7 +11,8 @@
 //! then the first attempt has either taken effect or never will.
 //!
 //! Tokens are neither persisted nor replicated. A marker carries its partition's leader epoch, so a
-//! leader change fences it, and a new coordinator has a higher epoch. Decisions 24 and 26 have the
+//! leader change fences it, and a new coordinator has a higher epoch. A partition that moves to
+//! another shard takes the tokens along. Decisions 24 and 26 have the
 //! rationale.
 
 use std::cell::{Cell, RefCell};
@@ -23,6 +24,8 @@ use corelog_metadata::{MetadataImage, PartitionImage};
 use corelog_protocol::{ErrorCode, LeaderEpoch};
 use corelog_types::{ApiError, TopicPartition};
 use serde::{Deserialize, Serialize};
+
+use crate::state::ShardState;
 
 /// A fencing token for markers, ordered by epoch and then by number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -109,6 +112,31 @@ impl MarkerFencing {
             seen.writing = Rc::new(fencing_token);
         }
         Ok(Rc::clone(&seen.writing))
+    }
+}
+
+/// The latest tokens that a shard has received, by their coordinators' partitions.
+#[derive(Debug)]
+pub(crate) struct SeenTokens(Vec<(TopicPartition, MarkerFencingToken)>);
+
+impl ShardState {
+    pub(crate) fn seen_marker_tokens(&self) -> SeenTokens {
+        let seen = self
+            .coordinators
+            .transactions()
+            .marker_fencing
+            .seen
+            .borrow();
+        SeenTokens(seen.iter().map(|(id, it)| (*id, it.latest)).collect())
+    }
+
+    /// Makes this shard reject what another one would.
+    pub(crate) fn add_marker_tokens(&self, tokens: SeenTokens) {
+        let fencing = &self.coordinators.transactions().marker_fencing;
+        for (coordinator_log, token) in tokens.0 {
+            // It notes a later token even while it rejects it as busy.
+            let _ = fencing.admit_in_order(coordinator_log, token);
+        }
     }
 }
 

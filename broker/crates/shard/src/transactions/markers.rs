@@ -11,7 +11,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use corelog_coordinator::transaction::PreparedTransaction;
-use corelog_metadata::{MetadataImage, shard_of};
+use corelog_metadata::MetadataImage;
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, RouteHint, ShardId};
 use corelog_runtime::{Instant, Task, now, spawn};
 use corelog_types::{ApiError, Marker, TopicPartition, TransactionalId};
@@ -199,7 +199,7 @@ fn destination(id: TopicPartition, image: &MetadataImage, from: &ShardState) -> 
         None if image.topic_by_id(id.topic_id).is_some() => Destination::Unavailable,
         // The topic was deleted. The local shard may still have the partition open, and reports
         // success once it is gone.
-        None => Destination::Local(shard_of(id.topic_id, id.partition, from.shards())),
+        None => Destination::Local(from.owner_of(id)),
     }
 }
 

@@ -49,7 +49,7 @@ pub(super) use add_to_transaction::serve_verifications;
 pub(super) use calls::tests::assert_kept;
 pub(super) use calls::{RemoteError, handle_call, unreachable_broker};
 pub(super) use list::TransactionListing;
-pub(super) use marker_fencing::MarkerFencingToken;
+pub(super) use marker_fencing::{MarkerFencingToken, SeenTokens};
 
 use super::coordinator_log::{
     CoordinatorLocation, EventQueue, KeyPartitioning, compacted_topic, no_lease, unavailable,

@@ -40,7 +40,7 @@ fn what_a_broker_gets_of_a_topic_spreads_over_its_shards() {
     let (image, _) = create(&image_of_brokers(&[1, 2, 3]), &[of("a", 9)]);
     let topic = image.topic("a").unwrap();
     let partitions = topic.indexed_partitions();
-    let cores = partitions.map(|(index, it)| (it.leader, shard_of(topic.id, index, 3)));
+    let cores = partitions.map(|(index, it)| (it.leader, shard_of(topic.id, index, it.slot(), 3)));
     assert_eq!(cores.collect::<BTreeSet<_>>().len(), 9);
 }
 

@@ -84,7 +84,7 @@ fn other_brokers_are_shown_as_they_registered() {
     assert_eq!(live, [1024, 1025, 1026, 3]);
     assert_eq!(nodes.controller(false), 3);
     for partition in (0..10).map(PartitionIndex::new) {
-        let number = shard_of(TOPIC, partition, 5).get() % 3;
+        let number = shard_of(TOPIC, partition, None, 5).get() % 3;
         let node = nodes.serving(TOPIC, partition, BrokerId::new(1)).unwrap();
         assert_eq!(
             (node.id, node.port),
@@ -165,7 +165,7 @@ fn a_broker_without_the_clients_listener_is_offline_under_its_usual_node_id() {
     assert_eq!(live, [(2048, "OUT", 7), (2049, "OUT", 8)]);
     let partition = PartitionImage::with_replicas(&[BrokerId::new(1)]);
     let told = nodes.of_partition(TOPIC, PartitionIndex::ZERO, &partition);
-    let node = 1024 + i32::from(shard_of(TOPIC, PartitionIndex::ZERO, 2).get());
+    let node = 1024 + i32::from(shard_of(TOPIC, PartitionIndex::ZERO, None, 2).get());
     assert_eq!(told.metadata_error(5), ErrorCode::LeaderNotAvailable);
     assert_eq!(told.metadata_error(6), ErrorCode::ListenerNotFound);
     assert_eq!((told.leader, told.offline), (None, vec![node]));

@@ -172,7 +172,7 @@ fn files_go_with_the_replica_and_clients_to_the_leaders_shard() {
     simulate(async |broker, disk| {
         let storage = Storage::simulated(disk);
         let directory = format!("data/{OFFSETS_TOPIC}-0");
-        let shard = shard_of(OFFSETS, FIRST.partition, 7);
+        let shard = shard_of(OFFSETS, FIRST.partition, None, 7);
         broker.apply(&[other_registers()]).await;
         for (replicas, has_files) in [(&[BROKER, OTHER][..], true), (&[OTHER], false)] {
             broker.apply(&[changed(Some(OTHER), replicas)]).await;

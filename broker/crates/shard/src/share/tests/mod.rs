@@ -77,7 +77,9 @@ fn all_jobs() -> [TopicPartition; 4] {
 }
 
 fn owner_of(id: TopicPartition) -> usize {
-    shard_of(id.topic_id, id.partition, SHARDS).get().into()
+    shard_of(id.topic_id, id.partition, None, SHARDS)
+        .get()
+        .into()
 }
 
 struct Broker {
