@@ -19,6 +19,7 @@
 # - `a_mirror_holds`: mirrors, with two copiers and promotions
 # - `a_share_group_keeps`, `share_groups::scripted`, `share_groups::operations`: share groups
 # - `exactly_once::every_transaction`: transactions
+# - `moves_between_shards`: several of these workloads, with partitions that move and crashes at each step
 # - `a_withdrawn_right`: changing users, ACLs and secrets
 # - `logs_follow_each_other`: replication alone
 # - `power_cuts::no_`, `volume_faults::no_`: the log alone: power cuts, read errors, snapshots

@@ -15,6 +15,8 @@ canaries! {
     LostFetchWakeUp,
     /// A broker drops the acks=0 produces for a partition that another broker leads.
     AcksZeroNotForwarded,
+    /// A partition moves to another shard while earlier produces are on their way to the old one.
+    ProducesNotHeld,
     /// A replica joins the ISR and leads without the records that a repair gave up.
     LostOffsetsIgnored,
 }

@@ -11,6 +11,17 @@ pub enum ObservedEvent {
     Applied(Arc<MetadataImage>),
     /// A replica became the leader in this epoch, or with `None` a follower.
     Role(TopicPartition, Option<LeaderEpoch>),
+    /// A move between shards has completed this step.
+    Move(MoveStep),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MoveStep {
+    Held,
+    Released,
+    Accepted,
+    Forgotten,
+    Opened,
 }
 
 corelog_runtime::observer!(ObservedEvent);

@@ -16,6 +16,7 @@ use corelog_types::{ApiError, TopicPartition, TransactionalProducer};
 use futures_util::future::{join, join_all};
 
 use super::backpressure::Backpressure;
+use super::canary::{Canary, is_planted};
 use super::message::ShardMessage;
 use super::router::{PartitionLocation, Router, not_leader_outcome};
 use super::serve::local_partition;
@@ -97,7 +98,7 @@ impl ProduceRouting<'_> {
         if shard.coordinators.owns_topic(id.topic_id) {
             return ticket.reject(internal_topic());
         }
-        if shard.moves.held.contains(id) {
+        if shard.moves.held.contains(id) && !is_planted(Canary::ProducesNotHeld) {
             return self.hold(command, ticket);
         }
         let mut location = self.router.find(id);

@@ -139,6 +139,7 @@ impl Compaction {
             || lifecycle.is_closing()
             || lifecycle.is_stopped()
             || log.state().is_deleted()
+            || log.compaction.is_interrupted.get()
     }
 }
 

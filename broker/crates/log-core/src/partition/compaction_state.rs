@@ -13,6 +13,7 @@ pub struct CompactionState {
     /// A swap is in progress and the files differ from the segment list. No other task may add or
     /// remove closed segments.
     pub swapping: Cell<bool>,
+    pub(crate) is_interrupted: Cell<bool>,
     /// A batch could not be read.
     pub(crate) uncleanable: Cell<bool>,
     /// Expired tombstones and markers stay, because a replica is being copied.
@@ -27,6 +28,7 @@ impl CompactionState {
             running: Semaphore::new(1),
             first_dirty: Cell::new(first_dirty),
             swapping: Cell::new(false),
+            is_interrupted: Cell::new(false),
             uncleanable: Cell::new(false),
             keeps_tombstones: Cell::new(false),
             is_dropping_tombstones: Cell::new(false),
@@ -46,8 +48,12 @@ impl CompactionState {
         self.running.acquire(1).await
     }
 
-    pub fn is_running(&self) -> bool {
-        self.running.available() == 0
+    /// Like [`CompactionState::begin`], and aborts a running compaction. One caller at a time.
+    pub async fn interrupt(&self) -> Permit {
+        self.is_interrupted.set(true);
+        let permit = self.begin().await;
+        self.is_interrupted.set(false);
+        permit
     }
 
     /// Waits until this log is not being compacted. Marking the log as deleted aborts its

@@ -29,8 +29,8 @@ impl MovedLog {
 }
 
 impl ShardLog {
-    /// Does the slow part of a move beforehand: it hurries a running checkpoint, and loads the active
-    /// indexes of `ids`. Returns false if no log can be released or accepted now.
+    /// Does the slow part of a move beforehand: it hurries a running checkpoint, and for `ids` it
+    /// aborts compactions and loads the active indexes. Returns false if no log can be released or accepted now.
     #[doc(hidden)]
     pub fn prepare_move<'a>(&'a self, ids: &'a [TopicPartition]) -> LocalBoxFuture<'a, bool> {
         Box::pin(async move {
@@ -39,6 +39,7 @@ impl ShardLog {
                 return false;
             }
             for log in ids.iter().filter_map(|id| self.logs().get(*id)) {
+                drop(log.compaction.interrupt().await);
                 log.active_segment().load_index(&resources.storage).await;
             }
             drop(resources.checkpoints.lock().await);
@@ -59,7 +60,7 @@ impl ShardLog {
             let mut locks = Vec::new();
             for log in &logs {
                 // Their holders rely on checkpoints that would no longer include the log.
-                locks.push(log.compaction.begin().await);
+                locks.push(log.compaction.interrupt().await);
                 locks.push(log.segments_lock.acquire(1).await);
             }
             self.parts.checkpointer.detach(logs.clone()).await?;

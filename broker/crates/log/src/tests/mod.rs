@@ -44,6 +44,7 @@ mod rearranging;
 mod recreated;
 mod repairs;
 mod scheduling;
+mod shard_moves;
 mod shared_disk;
 mod stalls;
 mod steady_load;

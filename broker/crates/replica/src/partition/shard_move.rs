@@ -21,7 +21,7 @@ impl Partition {
                 && !inner.is_offered()
                 && inner.check_lease_wait_over().is_ok()
         };
-        !inner.log.compaction.is_running() && (!replica.leads() || !has_proposal && is_settled())
+        !replica.leads() || !has_proposal && is_settled()
     }
 
     /// Whether a leader has produces that are not in its log yet.

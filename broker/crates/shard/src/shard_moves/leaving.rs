@@ -13,7 +13,7 @@ use futures_util::future::{join, join_all, select};
 use super::arriving::Arrival;
 use super::message::Step;
 use crate::Router;
-use crate::observer::{ObservedEvent, emit};
+use crate::observer::{MoveStep, ObservedEvent, emit};
 use crate::replicas::PartitionSlot;
 
 /// How soon a partition that cannot move yet is tried again. It doubles up to the maximum.
@@ -56,8 +56,8 @@ pub(crate) async fn move_partitions(router: Router) {
                 partition = image
                     .topic_by_id(first.topic_id)
                     .map(|it| it.partition_dir_name(first.partition)),
-                "a partition has not moved to its new shard. It waits while it is compacted, \
-                 repaired or offline, while the disk is full, and for its leader's move"
+                "a partition has not moved to its new shard. It waits while it is offline or being \
+                 repaired, while the disk is full, and for its leader's move"
             );
         }
         let leader_moved = pin!(shard.peers.replication().leader_moved());
@@ -81,10 +81,18 @@ impl Router {
             return false;
         }
         let began = now();
-        self.hold_everywhere(&ids).await;
-        self.drain(&ids).await;
+        // Another shard's confirmation may wait behind produces to a stalled partition.
+        let is_held = timeout(DRAIN_TIMEOUT, self.hold_everywhere(&ids))
+            .await
+            .is_ok();
+        if is_held {
+            emit(|| ObservedEvent::Move(MoveStep::Held));
+            self.drain(&ids).await;
+        }
         let guard = shard.replicas.lock().await;
-        let stays = |id: &mut TopicPartition| !self.may_move(*id, to) || self.has_unappended(*id);
+        let stays = |id: &mut TopicPartition| {
+            !is_held || !self.may_move(*id, to) || self.has_unappended(*id)
+        };
         let staying = Vec::from_iter(ids.extract_if(.., stays));
         self.release_everywhere(&staying);
         if ids.is_empty() {
@@ -123,7 +131,9 @@ impl Router {
             // The broker stops, and has no connection left.
             None => return false,
         }
+        emit(|| ObservedEvent::Move(MoveStep::Forgotten));
         self.send_step(to, |reply| Step::Open(arrival, reply)).await;
+        emit(|| ObservedEvent::Move(MoveStep::Opened));
         if !replicas.is_empty() {
             let (replicas, to, pause) = (replicas.len(), to.get(), began.elapsed());
             tracing::info!(replicas, to, ?pause, "moved replicas to another shard");
@@ -190,11 +200,13 @@ impl Router {
             Ok(released) => released,
             Err(failure) => return failed(failure),
         };
+        emit(|| ObservedEvent::Move(MoveStep::Released));
         let accepted = self.send_step(to, |reply| Step::Accept(released, reply));
         let logs = match accepted.await.flatten() {
             Some(Ok(logs)) => logs,
             failed => return failed,
         };
+        emit(|| ObservedEvent::Move(MoveStep::Accepted));
         match log.forget_logs(&logs).await {
             Ok(()) => Some(Ok(logs)),
             Err(failure) => failed(failure),

@@ -13,6 +13,7 @@ use corelog_runtime::sim::{Machine, World};
 use corelog_runtime::{Event, Notify, spawn};
 use corelog_server::broker::shard_thread::ShardHooks;
 use corelog_shard::Router;
+use corelog_shard::observer::ObservedEvent as ShardEvent;
 
 use super::clients::client::ConnectionPool;
 use super::consumers::LeaderOffsets;
@@ -23,6 +24,7 @@ use super::overrides::{Hooks, Overrides};
 use super::plan::{Node, PORT, Plan, id_of};
 use super::process::Process;
 use super::random::{once_in, pause, pick};
+use super::shard_moves::{self, ShardMoves};
 use super::store_setup::StoreSetup;
 use crate::observer::ObservedEvent;
 
@@ -38,6 +40,7 @@ pub(super) struct Cluster {
     pub(super) overrides: Cell<Option<Overrides>>,
     /// Enables [`Self::should_inject_fault`].
     pub(super) has_client_faults: Cell<bool>,
+    pub(super) shard_moves: ShardMoves,
     /// Set before the first start, where topics are [tiered](super::tiered).
     pub(super) store: OnceCell<StoreSetup>,
     model: RefCell<Model>,
@@ -102,6 +105,7 @@ impl Cluster {
             load: Cell::new(None),
             overrides: Cell::new(None),
             has_client_faults: Cell::new(false),
+            shard_moves: ShardMoves::default(),
             world,
             plan,
             event_log,
@@ -210,7 +214,7 @@ impl Cluster {
             remote_store,
             machine: server.machine.clone(),
             config,
-            hooks: hooks.map(|it| it as Rc<dyn ShardHooks>),
+            hooks: shard_moves::add_hooks(self, hooks.map(|it| it as Rc<dyn ShardHooks>)),
             shards,
             incarnation,
             directory: server.directory.get(),
@@ -357,6 +361,9 @@ impl Cluster {
         let node = self.servers.iter().position(is_here).unwrap();
         if let ObservedEvent::Replica(event) = &event {
             self.observe_offsets(node, event);
+        }
+        if let ObservedEvent::Shard(ShardEvent::Move(step)) = &event {
+            self.shard_moves.observe(node, *step);
         }
         let checked = self.model().observe(node, event);
         if checked == Ok(true) {

@@ -12,6 +12,7 @@ use super::cluster::Cluster;
 use super::model::ExitKind;
 use super::plan::{Node, id_of, node_of};
 use super::random::{any, draw, once_in, pause, pick};
+use super::shard_moves;
 
 /// Injects faults for the plan's duration.
 pub(super) async fn inject_faults(cluster: &Rc<Cluster>) {
@@ -19,6 +20,9 @@ pub(super) async fn inject_faults(cluster: &Rc<Cluster>) {
     if cluster.plan.grows {
         let joiners = 1..cluster.plan.nodes;
         active_faults.extend(joiners.map(|node| spawn(join_later(Rc::clone(cluster), node))));
+    }
+    if cluster.plan.moves_shards {
+        active_faults.push(spawn(shard_moves::crash_at_steps(Rc::clone(cluster))));
     }
     cluster.world.set_weather(network_faults());
     let injection = async {
@@ -44,6 +48,7 @@ fn network_faults() -> NetworkFaults {
 /// Ends all faults, and starts every node.
 pub(super) fn heal(cluster: &Rc<Cluster>) {
     cluster.note("everything heals");
+    cluster.shard_moves.end();
     cluster.world.set_weather(NetworkFaults::FAIR);
     cluster.world.heal_all();
     for (node, server) in cluster.servers.iter().enumerate() {

@@ -17,6 +17,7 @@
 //! In [`bucket`] copies of a cluster share its store, objects vanish, and a year passes.
 //! In [`stalled_consumers`] a log changes while responses from it are half sent.
 //! In [`share_groups`] the members of a share group empty a queue.
+//! [`shard_moves`] repeats several of these while partitions move between shards.
 //! In [`mirrors`] two copiers append another cluster's batches.
 //! In [`complete_replicas`] logs are repaired offline, and topics are deleted and created again.
 //!
@@ -52,6 +53,7 @@ mod random;
 mod runner;
 mod scenarios;
 mod self_care;
+mod shard_moves;
 mod share_groups;
 mod stalled_consumers;
 mod store_setup;

@@ -59,6 +59,8 @@ pub(super) struct Plan {
     pub(super) is_planned_only: bool,
     /// An operator moves replicas and leaders.
     pub(super) has_moves: bool,
+    /// See [`super::shard_moves`].
+    pub(super) moves_shards: bool,
     /// Faults begin before the cluster has formed.
     pub(super) has_early_faults: bool,
     /// One disk may be lost. At least three voters are kept, so that the quorum survives it.
@@ -120,6 +122,7 @@ impl Plan {
             dedicated: controller..controller + usize::from(once_in(5)),
             is_planned_only: false,
             has_moves: once_in(2),
+            moves_shards: false,
             has_early_faults: once_in(5),
             loses_a_disk: once_in(3),
             bad_disks: 0,

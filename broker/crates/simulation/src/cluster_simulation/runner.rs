@@ -17,7 +17,7 @@ use super::event_log::EventLog;
 use super::model::Counts;
 use super::plan::{Plan, id_of};
 use super::random::{once_in, pause};
-use super::{bad_disks, faults, progress};
+use super::{bad_disks, faults, progress, shard_moves};
 use crate::observer;
 
 /// Virtual time allowed for the cluster to form, and to recover after healing.
@@ -84,7 +84,7 @@ pub(super) fn simulate(
     let _listening = event_log.listen();
     let run = AssertUnwindSafe(|| {
         World::run(seed, async |world| {
-            let cluster = Cluster::new(world.clone(), plan(), event_log.clone());
+            let cluster = Cluster::new(world.clone(), shard_moves::vary(plan()), event_log.clone());
             select(test(&cluster), pin!(cluster.failed())).await;
             let mut counts = std::mem::take(&mut cluster.model().counts);
             counts.insert("steps", world.steps());

@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use corelog_metadata::{BrokerDefaults, BrokerRegistration, MetadataRecord};
+use corelog_metadata::{BrokerDefaults, BrokerRegistration, MetadataRecord, shard_of};
 
 use super::*;
 

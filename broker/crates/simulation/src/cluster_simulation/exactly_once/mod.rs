@@ -116,7 +116,7 @@ caught! {
     a_stale_transaction_index_is_caught: corelog_log, StaleTxnIndexKept;
 }
 
-fn run_seed(seed: u64, first_epoch: i16) -> Result<RunReport, String> {
+pub(super) fn run_seed(seed: u64, first_epoch: i16) -> Result<RunReport, String> {
     simulate(seed, Plan::exactly_once, move |cluster| {
         Box::pin(async move { cluster.check(run(cluster, first_epoch).await) })
     })

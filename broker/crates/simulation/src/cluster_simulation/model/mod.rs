@@ -105,7 +105,9 @@ impl Model {
                 return self.offsets_changed(node, &log, marks, led).map(|()| false);
             }
             ObservedEvent::Log(LogEvent::Truncated) => (true, "logs truncated"),
-            ObservedEvent::Shard(ShardEvent::Role(_, None)) => return Ok(false),
+            ObservedEvent::Shard(ShardEvent::Role(_, None) | ShardEvent::Move(_)) => {
+                return Ok(false);
+            }
             ObservedEvent::Shard(ShardEvent::Role(id, Some(epoch))) => {
                 let process_run = self.process_runs.now(node);
                 metadata.leads_partition(process_run, (id.topic_id, id.partition), epoch)?;

@@ -47,6 +47,14 @@ pub(super) async fn the_leader_moves(cluster: &Rc<Cluster>) {
     check_stored(&mut fixture, &writers).await;
 }
 
+/// Each broker is sent records, while the partition [moves](super::super::shard_moves) between shards.
+pub(super) async fn the_shard_changes(cluster: &Rc<Cluster>) {
+    let mut fixture = Fixture::set(cluster, "sync").await;
+    let mut writers = connect(&fixture, &fixture.replicas_leader_first()).await;
+    write_during(&mut writers, 8, pause(1_000..1_001)).await;
+    check_stored(&mut fixture, &writers).await;
+}
+
 /// The leader learns only after its pause and its lease's grace period that its offer was accepted.
 pub(super) async fn the_controller_responds_late(cluster: &Rc<Cluster>) {
     let mut fixture = Fixture::set(cluster, "sync").await;

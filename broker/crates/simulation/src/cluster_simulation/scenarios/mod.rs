@@ -271,6 +271,23 @@ fn leader_moves_lose_no_acks_zero_record() {
 }
 
 #[test]
+fn moves_between_shards_lose_no_acks_zero_record() {
+    use corelog_shard::canary::{Canary, plant};
+    let scenario: Scenario = |cluster| Box::pin(acks_zero::the_shard_changes(cluster));
+    super::shard_moves::with_moves(|| {
+        assert_passes(2, acks_zero::plan, scenario);
+        let run = |seed| run_scenario(seed, acks_zero::plan, scenario);
+        catch(
+            plant,
+            Canary::ProducesNotHeld,
+            "acks=0 records",
+            CANARY_SEEDS,
+            &run,
+        );
+    });
+}
+
+#[test]
 fn a_slow_transfer_loses_no_acks_zero_record() {
     assert_passes(1, acks_zero::plan, |cluster| {
         Box::pin(acks_zero::the_controller_responds_late(cluster))

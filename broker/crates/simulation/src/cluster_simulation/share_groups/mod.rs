@@ -97,7 +97,7 @@ fn random_faults_catch_an_answer_before_its_write() {
     );
 }
 
-fn run_seed(seed: u64) -> Result<RunReport, String> {
+pub(super) fn run_seed(seed: u64) -> Result<RunReport, String> {
     let plan = || Plan::share_groups().with_share_group(ShareSettings::draw());
     runner::simulate(seed, plan, |cluster| {
         if cluster.plan.share_settings.unwrap().special == Some(Special::Tiered) {

@@ -63,7 +63,7 @@ fn records_that_are_read_again_without_a_check_are_caught() {
     );
 }
 
-fn run(seed: u64) -> Result<RunReport, String> {
+pub(super) fn run(seed: u64) -> Result<RunReport, String> {
     let event = Event::ALL[seed as usize % Event::ALL.len()];
     let plan = || Plan::stalled_consumers(event.nodes(), event == Event::Repair);
     runner::simulate(seed, plan, |cluster| Box::pin(stall(cluster, event)))

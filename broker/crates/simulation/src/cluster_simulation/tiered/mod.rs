@@ -105,7 +105,7 @@ fn configure(config: &mut BrokerConfig, piece_bytes: usize) -> Limits {
     limits
 }
 
-fn run(seed: u64) -> Result<RunReport, String> {
+pub(super) fn run(seed: u64) -> Result<RunReport, String> {
     runner::simulate(seed, Plan::tiered, |cluster| {
         Box::pin(async move {
             add_store(cluster);
