@@ -1,13 +1,13 @@
 //! Keeps the leader leases of a shard's partitions in step with the metadata image.
 
 use std::rc::Rc;
-use std::sync::Arc;
 
 use corelog_metadata::MetadataImage;
 use corelog_protocol::LeaderEpoch;
 use corelog_replica::partition::{LeadershipOrigin, LeaseInputs, Partition};
 use corelog_types::TopicPartition;
 
+use super::metadata_cache::LocalImage;
 use super::ownership::OwnedPartition;
 use super::replicas::PartitionSlot;
 use super::router::Router;
@@ -74,7 +74,7 @@ impl ShardState {
         }
     }
 
-    pub(super) fn latest_image(&self) -> Arc<MetadataImage> {
+    pub(super) fn latest_image(&self) -> LocalImage {
         let image = self.replicas.latest_image();
         image.unwrap_or_else(|| self.image())
     }
@@ -83,7 +83,7 @@ impl ShardState {
 impl Router {
     /// Like [`Router::image`], but includes an image that is still being applied. It names the new
     /// leader of a partition that has just rejected a request.
-    pub fn latest_image(&self) -> Arc<MetadataImage> {
+    pub fn latest_image(&self) -> LocalImage {
         self.shard.latest_image()
     }
 }

@@ -94,6 +94,7 @@ pub use mesh::metadata_mesh_index;
 pub use message::{
     ConnectionState, ListenerKind, MigratedConnection, ShardMessage, StopPhase, StopReply,
 };
+pub use metadata_cache::LocalImage;
 pub use outdated::UnprovenLeaderships;
 pub use partition_requests::OffsetLookup;
 pub use produce_routing::ProduceRouting;

@@ -1,27 +1,31 @@
 //! The latest metadata image that a shard has fully applied. Requests are routed by it.
 
 use std::cell::RefCell;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use corelog_metadata::{BrokerDefaults, MetadataImage};
 use corelog_runtime::{Notified, Notify};
 
+/// One shard's handle to an image. A clone does not write to the count that all shards share.
+pub type LocalImage = Rc<Arc<MetadataImage>>;
+
 pub(super) struct MetadataCache {
-    image: RefCell<Arc<MetadataImage>>,
+    image: RefCell<LocalImage>,
     changed: Notify,
 }
 
 impl MetadataCache {
     pub(super) fn new(defaults: BrokerDefaults) -> Self {
         Self {
-            image: RefCell::new(Arc::new(MetadataImage::empty(defaults))),
+            image: RefCell::new(Rc::new(Arc::new(MetadataImage::empty(defaults)))),
             changed: Notify::new(),
         }
     }
 
     #[inline]
-    pub(super) fn image(&self) -> Arc<MetadataImage> {
-        Arc::clone(&self.image.borrow())
+    pub(super) fn image(&self) -> LocalImage {
+        Rc::clone(&self.image.borrow())
     }
 
     #[inline]
@@ -35,7 +39,7 @@ impl MetadataCache {
     }
 
     pub(super) fn publish(&self, image: Arc<MetadataImage>) {
-        self.image.replace(image);
+        self.image.replace(Rc::new(image));
         self.changed.notify_waiters();
     }
 }

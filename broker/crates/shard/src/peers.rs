@@ -119,7 +119,10 @@ impl Shard {
             lag_max: config.replica_lag_time_max,
             receive_budget: receive_budget_of(config),
         };
-        shard.peers.replication().start(parts, shard.image());
+        shard
+            .peers
+            .replication()
+            .start(parts, Arc::clone(&shard.image()));
         spawn(propose_changes(Rc::clone(shard))).detach();
         spawn(backfill_logs(Rc::clone(shard))).detach();
         spawn(repair_batches(Rc::clone(shard))).detach();

@@ -17,6 +17,7 @@ use futures_util::{StreamExt, stream};
 use super::deferred_opens::DeferredOpens;
 use super::imported_epochs::ImportedEpochs;
 use super::leader_transfers::LeaderTransfers;
+use super::metadata_cache::LocalImage;
 use super::removals::Removals;
 
 #[derive(Clone)]
@@ -33,7 +34,7 @@ pub(super) struct Replicas {
     quorum_confirmations: Rc<RefCell<QuorumConfirmations>>,
     /// The image that the open partitions have their roles from. The shard's own image catches up
     /// once partitions have been opened and deleted.
-    latest_image: RefCell<Option<Arc<MetadataImage>>>,
+    latest_image: RefCell<Option<LocalImage>>,
     leader_transfers: LeaderTransfers,
     deferred_opens: DeferredOpens,
     removals: Removals,
@@ -176,7 +177,7 @@ impl Replicas {
     }
 
     /// `None` until the shard starts to apply its first image.
-    pub(super) fn latest_image(&self) -> Option<Arc<MetadataImage>> {
+    pub(super) fn latest_image(&self) -> Option<LocalImage> {
         self.latest_image.borrow().clone()
     }
 
@@ -199,6 +200,6 @@ impl Replicas {
     /// between.
     pub(super) fn set_latest_image(&self, image: &Arc<MetadataImage>) {
         self.quorum_confirmations.borrow_mut().reach(image.offset);
-        self.latest_image.replace(Some(Arc::clone(image)));
+        self.latest_image.replace(Some(Rc::new(Arc::clone(image))));
     }
 }

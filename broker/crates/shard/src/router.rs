@@ -1,7 +1,6 @@
 //! Routes a request to its partition, on this shard or one mesh hop away.
 
 use std::rc::Rc;
-use std::sync::Arc;
 
 use corelog_log::{AppendReservation, FetchMemory};
 use corelog_metadata::MetadataImage;
@@ -17,6 +16,7 @@ use futures_util::future::LocalBoxFuture;
 
 use super::forwarder::{Forwarded, Forwarder};
 use super::message::{ListenerKind, MigratedConnection, ShardMessage};
+use super::metadata_cache::LocalImage;
 use super::replicas::PartitionSlot;
 use super::state::ShardState;
 
@@ -42,11 +42,11 @@ pub(super) enum PartitionLocation {
 impl Router {
     /// The metadata as this shard has applied it.
     #[inline]
-    pub fn image(&self) -> Arc<MetadataImage> {
+    pub fn image(&self) -> LocalImage {
         self.shard.image()
     }
 
-    /// Like [`Router::image`], without touching the reference count that all shards share.
+    /// Like [`Router::image`], for a read that does not yield.
     #[inline]
     pub fn with_image<T>(&self, read: impl FnOnce(&MetadataImage) -> T) -> T {
         self.shard.metadata.with_image(read)

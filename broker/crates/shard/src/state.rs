@@ -6,12 +6,11 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::path::PathBuf;
 use std::rc::Rc;
-use std::sync::Arc;
 
 use corelog_coordinator::group::coordinator::CoordinatorConfig;
 use corelog_coordinator::transaction::TransactionConfig;
 use corelog_log::{LogError, ShardLog};
-use corelog_metadata::{BrokerDefaults, Incarnation, MetadataImage};
+use corelog_metadata::{BrokerDefaults, Incarnation};
 use corelog_protocol::{BrokerId, ShardId};
 use corelog_runtime::{BufferPool, MeshPort};
 use corelog_telemetry::metrics::ShardMetrics;
@@ -24,7 +23,7 @@ use super::groups::{GroupCoordinators, OffsetsTopicOptions};
 use super::housekeeping::Housekeeping;
 use super::mesh::ShardMesh;
 use super::message::ShardMessage;
-use super::metadata_cache::MetadataCache;
+use super::metadata_cache::{LocalImage, MetadataCache};
 use super::ownership::ShardOwnership;
 use super::peers::PeerBrokers;
 use super::produce_forwarding::ProduceForwarding;
@@ -146,7 +145,7 @@ impl ShardState {
     }
 
     #[inline]
-    pub(super) fn image(&self) -> Arc<MetadataImage> {
+    pub(super) fn image(&self) -> LocalImage {
         self.metadata.image()
     }
 

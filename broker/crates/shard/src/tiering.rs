@@ -36,7 +36,7 @@ impl Shard {
     pub fn use_remote_store(&self, store: Arc<RemoteStore>) {
         let shard = &self.0;
         let log = shard.storage.log().clone();
-        let shared = ShardTiering::new(store, log, shard.image(), shard.shards());
+        let shared = ShardTiering::new(store, log, Arc::clone(&shard.image()), shard.shards());
         spawn(send_proposals(Rc::clone(shard), Rc::clone(&shared))).detach();
         let weak = Rc::downgrade(shard);
         let state = Weak::clone(&weak);

@@ -2,15 +2,13 @@
 //!
 //! The controller does not know the client, so changes are authorized and audited here.
 
-use std::sync::Arc;
-
 use corelog_listener::Access;
-use corelog_metadata::MetadataImage;
 use corelog_metadata::command::{Command, Outcome, SecurityCommand};
 use corelog_protocol::ErrorCode;
 use corelog_security::{
     Acl, CHANGES_MAX, Operation, Principal, ScramCredential, ScramMechanism, SecurityChange,
 };
+use corelog_shard::LocalImage;
 use corelog_types::ApiError;
 
 use super::wrong_outcome;
@@ -24,13 +22,13 @@ pub(crate) type Changes<'a> =
 pub(crate) type ChangeResult = Result<Vec<Acl>, ApiError>;
 
 /// Returns the image from which the client may read users and ACLs.
-pub(crate) fn users_and_acls(access: &Access) -> Result<Arc<MetadataImage>, ApiError> {
+pub(crate) fn users_and_acls(access: &Access) -> Result<LocalImage, ApiError> {
     access.check_cluster(Operation::Describe)?;
     Ok(access.router().image())
 }
 
 /// Returns the image from which the client may read quotas.
-pub(crate) fn quotas(access: &Access) -> Result<Arc<MetadataImage>, ApiError> {
+pub(crate) fn quotas(access: &Access) -> Result<LocalImage, ApiError> {
     access.check_cluster(Operation::DescribeConfigs)?;
     Ok(access.router().image())
 }

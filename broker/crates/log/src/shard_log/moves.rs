@@ -1,5 +1,4 @@
-//! Moves logs to another shard of the same run, without a copy. `broker/docs/journal.md` has the
-//! rules.
+//! Moves logs to another shard of the same run, without a copy. Decision 38 has the reasons.
 //!
 //! The old shard [releases](ShardLog::release_logs) them, the new one [accepts](ShardLog::accept_logs)
 //! them, and the old one [forgets](ShardLog::forget_logs) them. Only then does the new shard open

@@ -109,7 +109,8 @@ struct ReplicationContext {
     parts: ReplicationParts,
     /// Added to `lag_max` while most brokers' disks are slow.
     disk_allowance: Cell<Duration>,
-    image: RefCell<Arc<MetadataImage>>,
+    /// In an `Rc`, so that a clone does not write to the count that all shards share.
+    image: RefCell<Rc<Arc<MetadataImage>>>,
     closing: ShutdownSignal,
     lost_leaders: RefCell<LostLeaders>,
     log_rate_limiter: RefCell<LogRateLimiter>,
@@ -130,7 +131,7 @@ impl Replication {
         let context = Rc::new(ReplicationContext {
             parts,
             disk_allowance: Cell::default(),
-            image: RefCell::new(image),
+            image: RefCell::new(Rc::new(image)),
             closing: ShutdownSignal::new(),
             lost_leaders: RefCell::default(),
             log_rate_limiter: RefCell::default(),
@@ -148,7 +149,7 @@ impl Replication {
             return;
         };
         let broker_epoch = started.context.broker_epoch();
-        started.context.image.replace(Arc::clone(image));
+        started.context.image.replace(Rc::new(Arc::clone(image)));
         if started.context.broker_epoch() != broker_epoch {
             started.following.reconnect_all();
         }
@@ -295,8 +296,8 @@ impl Drop for Replication {
 }
 
 impl ReplicationContext {
-    fn image(&self) -> Arc<MetadataImage> {
-        Arc::clone(&self.image.borrow())
+    fn image(&self) -> Rc<Arc<MetadataImage>> {
+        Rc::clone(&self.image.borrow())
     }
 
     fn metrics(&self) -> &ShardMetrics {

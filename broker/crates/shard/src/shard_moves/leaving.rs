@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_log::{LogFailure, MovedLog};
@@ -116,7 +117,7 @@ impl Router {
             ids,
             logs: Vec::new(),
             led,
-            image: shard.image(),
+            image: Arc::clone(&shard.image()),
             marker_tokens: shard.seen_marker_tokens(),
             next_session_number: shard.peers.replication().raise_session_number(0),
         };
