@@ -1,6 +1,7 @@
 //! `docs/configuration.md`, made from the tables.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use corelog_collections::InsertAll;
 
@@ -302,4 +303,20 @@ fn short(value: String, allowed: Allowed) -> String {
         Ok(n) if is_size && n > 0 && n.is_multiple_of(1024) => ByteSize::bytes(n).to_string(),
         _ => value,
     }
+}
+
+/// Set `CORELOG_TEST_REGENERATE=1` to write the page anew.
+#[test]
+fn the_documentation_matches_the_tables() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md");
+    let page = page();
+    if std::env::var_os("CORELOG_TEST_REGENERATE").is_some() {
+        std::fs::write(&path, &page).expect("the page is accessible");
+    }
+    let written = std::fs::read_to_string(&path).expect("the page is accessible");
+    assert!(
+        written == page,
+        "docs/configuration.md differs from the tables: run this test with \
+         CORELOG_TEST_REGENERATE=1"
+    );
 }

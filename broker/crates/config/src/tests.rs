@@ -726,22 +726,6 @@ fn topic_settings_are_stored_in_kafkas_spelling() {
     );
 }
 
-/// Set `CORELOG_TEST_REGENERATE=1` to write the page anew.
-#[test]
-fn the_documentation_matches_the_tables() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md");
-    let page = document::page();
-    if std::env::var_os("CORELOG_TEST_REGENERATE").is_some() {
-        std::fs::write(&path, &page).unwrap();
-    }
-    let written = std::fs::read_to_string(&path).unwrap();
-    assert!(
-        written == page,
-        "docs/configuration.md differs from the tables: run this test with \
-         CORELOG_TEST_REGENERATE=1"
-    );
-}
-
 proptest! {
     /// Any text is either rejected or round-trips.
     #[test]
