@@ -24,6 +24,9 @@ const BYPASS_SHARE: u64 = 4;
 const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
 /// A tmpfs takes its space from the broker's memory, of which the journals get this fraction.
 const MEMORY_DIVISOR: u64 = 16;
+/// The default of `journal.bytes` grows to these fractions of the disk's size and of its free space.
+const DISK_DIVISOR: u64 = 8;
+const FREE_DIVISOR: u64 = 4;
 
 impl DataDir {
     /// Returns the journal file size: `journal.file.bytes` or a share of `journal.bytes`, or less if
@@ -49,14 +52,6 @@ impl DataDir {
         memory_limit: u64,
     ) -> Result<ByteSize, DataDirError> {
         let files = u64::from(shards) * config.journal_files as u64;
-        let mut total = config.journal_bytes.get();
-        let is_in_memory = rustix::fs::statfs(self.path()).is_ok_and(|it| it.f_type == TMPFS_MAGIC);
-        if is_in_memory && !config.is_chosen("journal.bytes") {
-            let least =
-                (config.journal_bypass_bytes.get() * BYPASS_SHARE).next_multiple_of(1 << 20);
-            total = total.min((memory_limit / MEMORY_DIVISOR).max(least * files));
-        }
-        let wanted = wanted_file_bytes(config, total, files);
         let (mut found, mut largest, mut journals) = (0, 0, 0);
         for entry in list(&self.path().join(JOURNAL_DIR))? {
             if let Some((shard, ShardFile::Journal(index))) = ShardFile::of(&entry.path())
@@ -73,11 +68,21 @@ impl DataDir {
         }
         let stat = rustix::fs::statvfs(self.path());
         let stat = stat.map_err(|error| failed("look at", self.path())(error.into()))?;
-        if stat.f_blocks == 0 {
-            return Ok(wanted); // it does not say
-        }
         let free = stat.f_bavail.saturating_mul(stat.f_frsize);
         let free = free.saturating_sub(MIN_RESERVE_BYTES);
+        let size = stat.f_blocks.saturating_mul(stat.f_frsize);
+        let is_in_memory = rustix::fs::statfs(self.path()).is_ok_and(|it| it.f_type == TMPFS_MAGIC);
+        let total = if is_in_memory && !config.is_chosen("journal.bytes") {
+            let least =
+                (config.journal_bypass_bytes.get() * BYPASS_SHARE).next_multiple_of(1 << 20);
+            (config.journal_bytes.get()).min((memory_limit / MEMORY_DIVISOR).max(least * files))
+        } else {
+            total_on_disk(config, size, free.saturating_add(found))
+        };
+        let wanted = wanted_file_bytes(config, total, files);
+        if size == 0 {
+            return Ok(wanted); // it does not say
+        }
         let smallest = FILE_BYTES_MIN
             .get()
             .max(config.journal_bypass_bytes.get() * BYPASS_SHARE);
@@ -126,6 +131,16 @@ impl DataDir {
             fs::remove_file(&path).map_err(failed("remove", &path))?;
         }
         Ok(())
+    }
+}
+
+/// What all journals may take of a disk of `size`, which would have `free` bytes without them.
+fn total_on_disk(config: &BrokerConfig, size: u64, free: u64) -> u64 {
+    let total = config.journal_bytes.get();
+    // Larger journals take longer to replay.
+    match config.is_chosen("journal.bytes") || config.journal_recovery.is_some() {
+        true => total,
+        false => total.max((size / DISK_DIVISOR).min(free / FREE_DIVISOR)),
     }
 }
 
@@ -207,6 +222,25 @@ mod tests {
         assert_eq!(sizes, [64.0, 64.0, 21.0, 8.0, 4.0]);
         config.journal_file_bytes = ByteSize::mib(32);
         assert_eq!(mib(&config, 64), 32.0);
+    }
+
+    #[test]
+    fn a_busy_shard_among_many_checkpoints_as_seldom_as_the_disk_allows() {
+        // For 1 GiB of small batches. A checkpoint begins when two of four files are full.
+        let checkpoints = |config: &BrokerConfig, size_gib: u64, free_gib: u64| {
+            let total = total_on_disk(config, size_gib << 30, free_gib << 30);
+            [2, 64, 192]
+                .map(|shards| (1 << 29) / wanted_file_bytes(config, total, 4 * shards).get())
+        };
+        let mut config = BrokerConfig::default();
+        assert_eq!(checkpoints(&config, 1000, 500), [8, 8, 8]);
+        assert_eq!(checkpoints(&config, 192, 192), [8, 8, 16]);
+        assert_eq!(checkpoints(&config, 1000, 32), [8, 16, 51]);
+        assert_eq!(checkpoints(&config, 10, 10), [8, 64, 128]);
+        config.journal_recovery = Some(std::time::Duration::from_secs(10));
+        assert_eq!(checkpoints(&config, 1000, 500), [8, 64, 128]);
+        (config.journal_recovery, config.journal_bytes) = (None, ByteSize::gib(4));
+        assert_eq!(checkpoints(&config, 1000, 500), [8, 32, 102]);
     }
 
     #[test]
