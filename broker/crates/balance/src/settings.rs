@@ -7,6 +7,10 @@ use corelog_metadata::{MetadataImage, SettingsOwner};
 
 use crate::disk::DiskLimits;
 
+const COPIES_MAX: &str = "balance.copies.max";
+/// The default of [`COPIES_MAX`] applies to every this many shards of a broker.
+const SHARDS_PER_COPIES_MAX: u16 = 8;
+
 /// The `balance.` settings in force. [`BrokerConfig`] describes them.
 #[derive(Clone, Debug)]
 pub struct BalanceSettings {
@@ -17,7 +21,8 @@ pub struct BalanceSettings {
     pub(crate) stable_after: Duration,
     pub(crate) backoff: Duration,
     pub(crate) copy_timeout: Duration,
-    pub(crate) copies_max: usize,
+    copies_max: usize,
+    is_copies_max_explicit: bool,
     pub(crate) disk_limits: DiskLimits,
 }
 
@@ -38,10 +43,20 @@ impl BalanceSettings {
             backoff: config.balance_backoff,
             copy_timeout: config.balance_copy_timeout,
             copies_max: config.balance_copies_max,
+            is_copies_max_explicit: config.is_chosen(COPIES_MAX)
+                || dynamic.contains_key(COPIES_MAX),
             disk_limits: DiskLimits {
                 high_percent,
                 low_percent: config.balance_disk_low_percent.min(high_percent),
             },
+        }
+    }
+
+    /// How many replicas a broker with `shards` may receive at a time.
+    pub(crate) fn copies_max(&self, shards: u16) -> usize {
+        match self.is_copies_max_explicit {
+            true => self.copies_max,
+            false => self.copies_max * usize::from(shards.div_ceil(SHARDS_PER_COPIES_MAX).max(1)),
         }
     }
 }

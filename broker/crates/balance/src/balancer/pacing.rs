@@ -24,11 +24,15 @@ impl Balancer {
     /// copies would make the work of filling a broker quadratic.
     pub fn take_startable(&self, inputs: &Inputs, deferred: &mut Vec<Move>) -> Vec<Move> {
         let mut incoming = self.incoming(inputs);
-        let limit = inputs.settings.copies_max * EMPTY_PER_COPY;
+        let limit = |broker: &BrokerId| {
+            let shards = inputs.image.brokers.get(broker).map_or(1, |it| it.shards);
+            inputs.settings.copies_max(shards) * EMPTY_PER_COPY
+        };
         let can_start = |it: &mut Move| {
             let urgency = Urgency::of_move(&inputs.image, it);
             let new = it.to.iter().filter(|broker| !it.from.contains(broker));
-            let can_start = (new.clone()).all(|broker| incoming.before(*broker, urgency) < limit);
+            let can_start =
+                (new.clone()).all(|broker| incoming.before(*broker, urgency) < limit(broker));
             if can_start {
                 new.for_each(|broker| incoming.add(*broker, urgency, self.weight(inputs, it.id)));
             }

@@ -17,3 +17,17 @@ fn empty_replicas_move_by_the_hundred_and_others_four_at_a_time() {
         assert_eq!(cluster.resume(&mut round).len(), together);
     }
 }
+
+#[test]
+fn a_broker_with_more_shards_receives_more_replicas_unless_the_limit_is_set() {
+    for (shards, copies_max, together) in [(8, None, 4), (64, None, 32), (64, Some(5), 5)] {
+        let mut cluster = Fixture::new(&[""; 2], shards);
+        if let Some(copies_max) = copies_max {
+            cluster.config.balance_copies_max = copies_max;
+        }
+        cluster.create(&[[1]; 100], 0);
+        cluster.sizes.values_mut().for_each(|it| *it = 1);
+        cluster.stable_round();
+        assert_eq!(copies_under_way(&cluster.image)[&id(2)], together);
+    }
+}
