@@ -20,6 +20,7 @@ OWN_VALUES = "|".join(name.replace(".", r"\.") for name in (
     "advertised.listeners", "listeners", "remote.log.storage.system.enable", "listener.security.protocol.map",
     "log.dir", "log.dirs", "background.threads", "num.io.threads", "num.network.threads",
     "num.recovery.threads.per.data.dir", "max.connections", "log.cleaner.io.max.bytes.per.second",
+    "log.cleaner.dedupe.buffer.size",
     "group.initial.rebalance.delay.ms", "group.coordinator.rebalance.protocols", "sasl.enabled.mechanisms",
     "log.retention.ms", "log.roll.ms", "log.roll.jitter.ms", "log.flush.interval.ms",
     "sasl.server.max.receive.size", "ssl.enabled.protocols",

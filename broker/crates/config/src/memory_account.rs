@@ -33,13 +33,17 @@ const HUGE_PAGES_MEMORY_MIN: u64 = 320 * MIB;
 /// A broker does not start without this much for the process, and for each shard beyond its buffers.
 const REQUIRED_PROCESS_BYTES: u64 = 32 * MIB;
 const REQUIRED_SHARD_BYTES: u64 = 24 * MIB;
+/// What the default of `remote.log.memory.bytes` grows by with each shard, at most.
+const REMOTE_SHARD_BYTES: u64 = 128 * MIB;
+/// The largest `log.cleaner.dedupe.buffer.size`.
+const OFFSET_MAPS_MAX: u64 = 64 << 30;
 
 /// What a broker may hold under its heaviest load. All sizes are in bytes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MemoryAccount {
     limit: u64,
     shards: u64,
-    /// The settings, with their defaults lowered to fit.
+    /// The settings, with their defaults fitted to the memory and the shards.
     fitted: Settings,
     /// The explicit setting that keeps `shard.memory.bytes` from being lower.
     cause: Option<(&'static str, ByteSize)>,
@@ -54,6 +58,8 @@ struct Settings {
     io_memory: u64,
     request: u64,
     remote_memory: u64,
+    /// A part of `shard_memory`, for all shards together.
+    offset_maps: u64,
     producers: u64,
     connections: u64,
 }
@@ -91,7 +97,7 @@ impl MemoryAccount {
         let with = |shard_memory| Self {
             limit,
             shards,
-            fitted: Settings::new(config, limit, shard_memory),
+            fitted: Settings::new(config, limit, shards, shard_memory),
             cause,
             may_extend_cache: shard_memory == config.shard_memory_bytes.get()
                 && !config.is_chosen("shard.memory.bytes"),
@@ -100,16 +106,23 @@ impl MemoryAccount {
         };
         let larger = Vec::from_iter(least / MIB + 1..=config.shard_memory_bytes.get() / MIB);
         let fitting = &larger[..larger.partition_point(|it| with(it * MIB).shards_fit())];
-        with(fitting.last().map_or(least, |it| it * MIB))
+        let mut account = with(fitting.last().map_or(least, |it| it * MIB));
+        // What tiered storage has gained by the shard count is no reason not to fit.
+        let alone = Settings::new(config, limit, 1, account.fitted.shard_memory).remote_memory;
+        let excess = account.fixed_total().saturating_sub(limit);
+        let remote_memory = &mut account.fitted.remote_memory;
+        *remote_memory = alone.max(remote_memory.saturating_sub(excess.next_multiple_of(MIB)));
+        account
     }
 
-    /// Lowers the defaults in `config`, from which this account was made.
+    /// Fits the defaults in `config`, from which this account was made.
     pub fn apply(&self, config: &mut BrokerConfig) {
         let fitted = &self.fitted;
         config.shard_memory_bytes = ByteSize::bytes(fitted.shard_memory);
         config.shard_io_memory_bytes = ByteSize::bytes(fitted.io_memory);
         config.socket_request_max_bytes = ByteSize::bytes(fitted.request);
         config.remote_log_memory_bytes = ByteSize::bytes(fitted.remote_memory);
+        config.log_cleaner_dedupe_buffer_size = ByteSize::bytes(fitted.offset_maps);
         config.shard_producers_max = fitted.producers as usize;
         config.max_connections = fitted.connections as usize;
     }
@@ -311,10 +324,23 @@ impl fmt::Display for MemoryAccount {
 }
 
 impl Settings {
-    fn new(config: &BrokerConfig, limit: u64, shard_memory: u64) -> Self {
+    fn new(config: &BrokerConfig, limit: u64, shards: u64, shard_memory: u64) -> Self {
         let fit = |name, value: u64, most: u64| match value <= most || config.is_chosen(name) {
             true => value,
             false => most,
+        };
+        // The shards divide these evenly, so a fixed default would leave less for each on more cores.
+        let grow = |name, value: ByteSize, for_each: u64| {
+            let wanted = shards * for_each / MIB * MIB;
+            match wanted <= value.get() || config.is_chosen(name) {
+                true => value.get(),
+                false => wanted,
+            }
+        };
+        // The folder that a single broker has by default needs no deep read-ahead.
+        let for_store = match config.remote_log_storage_url {
+            Some(_) => REMOTE_SHARD_BYTES.min(shard_memory / 2),
+            None => 0,
         };
         let large_part = limit / LARGE_PART_DIVISOR;
         // Small shards on a large machine are no reason to forget producers.
@@ -336,8 +362,17 @@ impl Settings {
             ),
             remote_memory: fit(
                 "remote.log.memory.bytes",
-                config.remote_log_memory_bytes.get(),
+                grow(
+                    "remote.log.memory.bytes",
+                    config.remote_log_memory_bytes,
+                    for_store,
+                ),
                 max_remote_memory(limit),
+            ),
+            offset_maps: grow(
+                "log.cleaner.dedupe.buffer.size",
+                config.log_cleaner_dedupe_buffer_size,
+                (shard_memory / 4).min(OFFSET_MAPS_MAX / shards),
             ),
             producers: fit(
                 "shard.producers.max",

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_config::TopicConfig;
+use corelog_config::{BrokerConfig, TopicConfig};
 use corelog_log_scheduler::DiskScheduler;
 use corelog_protocol::Durability;
 
@@ -105,6 +105,20 @@ impl Default for CompactionOptions {
             map_bytes: 64 << 20,
             map_load_factor: 0.9,
             io_bytes: 512 << 10,
+            bytes_per_second: None,
+        }
+    }
+}
+
+impl CompactionOptions {
+    /// The shards divide the memory evenly. They share the I/O limit, which is set separately.
+    #[doc(hidden)]
+    pub fn of_shard(config: &BrokerConfig, shards: u16) -> Self {
+        let maps_bytes = config.log_cleaner_dedupe_buffer_size.as_usize();
+        CompactionOptions {
+            map_bytes: maps_bytes / usize::from(shards.max(1)),
+            map_load_factor: config.log_cleaner_io_buffer_load_factor,
+            io_bytes: config.log_cleaner_io_buffer_size.as_usize(),
             bytes_per_second: None,
         }
     }

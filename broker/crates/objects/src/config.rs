@@ -40,7 +40,9 @@ pub struct StoreConfig {
     pub reads_environment: bool,
     /// Whether the first call creates a missing folder. Not by default: it may be a missing mount.
     pub creates_folder: bool,
-    /// The cores that the store's thread avoids. If no other is left, it runs at nice 10.
+    /// The most threads that run the calls. Default 1.
+    pub threads: usize,
+    /// The cores that those threads avoid. If too few others are left, they run at nice 10.
     pub shard_cpus: Vec<usize>,
 }
 
@@ -82,6 +84,7 @@ impl StoreConfig {
             timeout: timeout.map_or(Duration::from_secs(60), |it| it.min(TIMEOUT_MAX)),
             reads_environment: true,
             creates_folder: false,
+            threads: 1,
             shard_cpus: Vec::new(),
         })
     }

@@ -233,7 +233,7 @@ impl Broker {
         let verifier = Arc::new(verifier);
         node.authenticate_with(&verifier);
         let shard_cpus = cpus.iter().flatten().copied().collect();
-        let remote_store = Arc::new(RemoteStore::new(Arc::clone(&config), shard_cpus));
+        let remote_store = Arc::new(RemoteStore::new(Arc::clone(&config), shards, shard_cpus));
         node.use_remote_store(&remote_store);
         let audit_file = config.audit_file.as_ref().map(|path| node.audit_to(path));
         let exposure = node.watch_exposure();

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use corelog_protocol::Offset;
 use corelog_runtime::{now, spawn};
 
+use crate::Limits;
 use crate::cache::{Lookup, Priority};
 use crate::leader::Leader;
 use crate::readers::Reader;
@@ -34,6 +35,13 @@ fn rest_after(spans: &mut VecDeque<(Offset, usize)>, offset: Offset) -> (Offset,
     (end, spans.iter().map(|(_, bytes)| bytes).sum())
 }
 
+/// The window of a reader that has read `credited_bytes`, and whose part of the downloads is `memory`.
+fn window_bytes(limits: &Limits, credited_bytes: usize, memory: usize) -> usize {
+    (WINDOW_RANGES * limits.range_bytes)
+        .min(WINDOW_GROWTH * credited_bytes)
+        .min(memory / 2)
+}
+
 impl Leader {
     /// Starts the downloads that are missing in the reader's window.
     pub(crate) fn read_ahead(self: &Rc<Self>, reader: &Rc<Reader>) {
@@ -50,9 +58,8 @@ impl Leader {
             reader.miss_window(bytes);
         }
         let end = led.range.end.min(led.log.log_start_offset());
-        let window = (WINDOW_RANGES * store.limits.range_bytes)
-            .min(WINDOW_GROWTH * reader.credited_bytes())
-            .min(cache.limit() / 2 / cache.readers.active());
+        let memory = cache.limit() / cache.readers.active();
+        let window = window_bytes(&store.limits, reader.credited_bytes(), memory);
         let range_bytes = self.small_object_bytes().max(window / WINDOW_RANGES);
         self.download_ranges(reader, end, window, range_bytes);
         if window >= range_bytes {
@@ -130,5 +137,38 @@ impl Leader {
             objects.push_back((from, object.size as usize));
         }
         Some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use corelog_config::{BrokerConfig, ByteSize, MemoryAccount};
+
+    use super::*;
+    use crate::RemoteStore;
+
+    /// The windows in which the only reader of a broker gets 100 MB. Each takes a round trip.
+    fn round_trips(memory: Option<ByteSize>, shards: u16) -> usize {
+        let mut config = BrokerConfig::default();
+        config.remote_log_storage_url = Some("s3://bucket".to_owned());
+        config.remote_log_memory_bytes = memory.unwrap_or(config.remote_log_memory_bytes);
+        let limit = u64::from(shards.max(4)) << 30;
+        MemoryAccount::new(&config, limit, shards.into()).apply(&mut config);
+        let store = RemoteStore::new(Arc::new(config), shards, Vec::new());
+        let (mut read, mut trips) = (0, 0);
+        while read < 100_000_000 {
+            let window = window_bytes(&store.limits, read, store.download_bytes(shards));
+            (read, trips) = (read + window.max(store.limits.piece_bytes), trips + 1);
+        }
+        trips
+    }
+
+    #[test]
+    fn a_reader_among_many_shards_keeps_its_read_ahead_unless_the_memory_is_set() {
+        let trips = [2, 32, 64, 192].map(|shards| round_trips(None, shards));
+        assert!(trips.iter().all(|it| *it <= 2 * trips[0]), "{trips:?}");
+        assert!(round_trips(Some(ByteSize::mib(255)), 64) > 10 * trips[0]);
     }
 }

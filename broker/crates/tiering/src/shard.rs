@@ -88,9 +88,8 @@ impl ShardTiering {
         image: Arc<MetadataImage>,
         shards: u16,
     ) -> Rc<Self> {
-        let read_bytes = store.config.remote_log_memory_bytes.as_usize() / 2;
         Rc::new(Self {
-            cache: Cache::new(log.clone(), read_bytes / usize::from(shards)),
+            cache: Cache::new(log.clone(), store.download_bytes(shards)),
             list_bytes: Cell::default(),
             list_bytes_max: store.limits.list_bytes / usize::from(shards),
             seen: RefCell::default(),

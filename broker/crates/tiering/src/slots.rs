@@ -19,8 +19,8 @@ use crate::store::lock;
 
 /// The memory holds at least this many objects of the full size.
 pub(crate) const SLOTS_MIN: usize = 4;
-/// Half of the calls that the store's client runs at a time.
-const SLOTS_MAX: usize = 64;
+/// Half of the calls that one of the store's threads runs at a time.
+const SLOTS_PER_THREAD: usize = 64;
 /// A quicker put adds a slot. A slower or failed one halves their number.
 const SLOW_PUT: Duration = Duration::from_secs(5);
 /// Under a backlog, objects have this part of the full size.
@@ -33,6 +33,7 @@ type Rank = (i64, u64);
 
 pub(crate) struct UploadSlots {
     memory_bytes: usize,
+    slots_max: usize,
     state: Mutex<State>,
 }
 
@@ -76,7 +77,7 @@ pub(crate) struct Slot<'a> {
 }
 
 impl UploadSlots {
-    pub(crate) fn new(memory_bytes: usize) -> Self {
+    pub(crate) fn new(memory_bytes: usize, threads: usize) -> Self {
         let state = Mutex::new(State {
             free_bytes: memory_bytes,
             slots: SLOTS_MIN,
@@ -84,6 +85,7 @@ impl UploadSlots {
         });
         Self {
             memory_bytes,
+            slots_max: threads * SLOTS_PER_THREAD,
             state,
         }
     }
@@ -180,7 +182,7 @@ impl Slot<'_> {
             state.slots = SLOTS_MIN.max(state.slots / 2);
         } else if 2 * state.taken >= state.slots {
             // A lone put says nothing of what more would do.
-            state.slots = SLOTS_MAX.min(state.slots + 1);
+            state.slots = self.slots.slots_max.min(state.slots + 1);
         }
         drop(state);
         result
@@ -216,7 +218,16 @@ mod tests {
     /// Uploads 1,000 objects with 128 MB of memory, to a store that is 30 ms away and takes `per_mb`
     /// on each connection. Returns the MB a second, and the most puts at a time.
     async fn upload(full_mb: usize, per_mb: Duration, is_behind: bool) -> (f64, usize) {
-        let (slots, began) = (&UploadSlots::new(128), now());
+        upload_on(1, full_mb, per_mb, is_behind).await
+    }
+
+    async fn upload_on(
+        threads: usize,
+        full_mb: usize,
+        per_mb: Duration,
+        is_behind: bool,
+    ) -> (f64, usize) {
+        let (slots, began) = (&UploadSlots::new(128, threads), now());
         let [total, held, running, most] = &[0; 4].map(Cell::new);
         let taken = stream::iter(0..1000).then(|_| async move {
             let size = slots.object_bytes(full_mb, is_behind);
@@ -249,14 +260,15 @@ mod tests {
             let (rate, puts) = upload(32, quick, true).await;
             assert_eq!((usual_puts, puts), (SLOTS_MIN, 16));
             assert!(rate > 2.0 * usual_rate, "{rate} and {usual_rate} MB/s");
-            assert_eq!(upload(1, quick, false).await.1, SLOTS_MAX);
+            assert_eq!(upload(1, quick, false).await.1, SLOTS_PER_THREAD);
+            assert_eq!(upload_on(2, 1, quick, false).await.1, 2 * SLOTS_PER_THREAD);
             assert_eq!(upload(8, slow, true).await.1, SLOTS_MIN);
         });
     }
 
     #[test]
     fn the_oldest_records_and_the_longest_wait_get_slots_in_turn() {
-        let slots = &UploadSlots::new(1);
+        let slots = &UploadSlots::new(1, 1);
         let held = slots.acquire(50, 1).now_or_never();
         let mut given_up = Box::pin(slots.acquire(0, 1));
         assert!((&mut given_up).now_or_never().is_none());

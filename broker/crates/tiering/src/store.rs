@@ -24,11 +24,14 @@ const RATE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Within these bounds the lease is renewed as often as retention is checked.
 const LEASE_INTERVAL_MIN: Duration = Duration::from_millis(500);
 const LEASE_INTERVAL_MAX: Duration = Duration::from_secs(10);
+/// One of the store's threads moves about 1 GB/s.
+const SHARDS_PER_THREAD: usize = 8;
 
-/// A node's object store. Its client and thread begin with the first call.
+/// A node's object store. Its client and threads begin with the first call.
 pub struct RemoteStore {
     pub(crate) config: Arc<BrokerConfig>,
     pub(crate) limits: Limits,
+    threads: usize,
     shard_cpus: Vec<usize>,
     objects: OnceLock<ObjectStore>,
     pub(crate) upload_slots: UploadSlots,
@@ -83,12 +86,14 @@ impl Limits {
 }
 
 impl RemoteStore {
-    /// The store that `config` names. Its thread avoids `shard_cpus`.
-    pub fn new(config: Arc<BrokerConfig>, shard_cpus: Vec<usize>) -> Self {
+    /// The store that `config` names. Its threads avoid `shard_cpus`, to which shards are pinned.
+    pub fn new(config: Arc<BrokerConfig>, shards: u16, shard_cpus: Vec<usize>) -> Self {
         let limits = Limits::new(&config);
+        let threads = usize::from(shards).div_ceil(SHARDS_PER_THREAD).max(1);
         Self {
             limits,
-            upload_slots: UploadSlots::new(config.remote_log_memory_bytes.as_usize() / 2),
+            threads,
+            upload_slots: UploadSlots::new(config.remote_log_memory_bytes.as_usize() / 2, threads),
             upload_credit: Mutex::new(UploadCredit::new(limits.interval)),
             may_be_shared: config.may_share_remote_store(),
             config,
@@ -106,10 +111,10 @@ impl RemoteStore {
     pub fn with_objects(config: Arc<BrokerConfig>, objects: ObjectStore, limits: Limits) -> Self {
         Self {
             objects: objects.into(),
-            upload_slots: UploadSlots::new(SLOTS_MIN * limits.object_bytes),
+            upload_slots: UploadSlots::new(SLOTS_MIN * limits.object_bytes, 1),
             may_be_shared: true,
             limits,
-            ..Self::new(config, Vec::new())
+            ..Self::new(config, 1, Vec::new())
         }
     }
 
@@ -122,6 +127,11 @@ impl RemoteStore {
     /// The memory that uploads and merges have reserved.
     pub fn upload_bytes(&self) -> usize {
         self.upload_slots.taken_bytes()
+    }
+
+    /// The memory for the downloads of each of `shards`.
+    pub(crate) fn download_bytes(&self, shards: u16) -> usize {
+        self.config.remote_log_memory_bytes.as_usize() / 2 / usize::from(shards)
     }
 
     /// What is failing now, for `/health`, and for how long.
@@ -151,6 +161,7 @@ impl RemoteStore {
         let config = store_config(&self.config, &url.ok_or(Failure::NoStore)?);
         let mut config = config.map_err(Failure::Settings)?;
         config.creates_folder = self.config.remote_log_storage_url.is_none();
+        config.threads = self.threads;
         config.shard_cpus.clone_from(&self.shard_cpus);
         Ok(self.objects.get_or_init(|| ObjectStore::new(config)))
     }

@@ -97,6 +97,7 @@ macro_rules! append_rows {
 
         /// The controller starts no move to a broker that is receiving this many replicas.
         /// Copies that are less urgent than the move do not count, and 64 empty replicas count as one.
+        /// The default applies to every eight shards of that broker.
         "balance.copies.max" =>
             balance_copies_max: usize = 4,
             Allowed::integer(1, 10_000);

@@ -36,7 +36,8 @@ macro_rules! append_rows {
             Allowed::OptionalText("`name=value`, separated by commas");
 
         /// The broker's memory for tiered storage, half for uploads and half for reads. It is allocated
-        /// only when needed. The default is at most a tenth of the memory.
+        /// only when needed. With `remote.log.storage.url`, the default grows to half of
+        /// `shard.memory.bytes` for each shard, up to 128 MiB each. It is at most a tenth of the memory.
         "remote.log.memory.bytes" =>
             remote_log_memory_bytes: ByteSize = ByteSize::mib(256),
             Allowed::bytes(ByteSize::mib(16), ByteSize::gib(1024));

@@ -73,6 +73,8 @@ macro_rules! append_rows {
 
         /// The most that all shards' journals take together, unless `journal.file.bytes` is set. Files
         /// stay at 4 MiB or more. Each shard's page cache ring takes as much as one to three more files.
+        /// The default grows to an eighth of the disk, within a quarter of its free space, unless
+        /// `journal.recovery.ms` is set.
         "journal.bytes" =>
             journal_bytes: ByteSize = ByteSize::gib(2),
             Allowed::bytes(ByteSize::mib(8), ByteSize::gib(1024));
@@ -133,7 +135,7 @@ macro_rules! append_rows {
             Allowed::millis(1, 86_400_000);
 
         /// Memory for compaction's offset maps, at 24 bytes per key. Split evenly over the shards,
-        /// up to a quarter of `shard.memory.bytes` each.
+        /// up to a quarter of `shard.memory.bytes` each. The default grows to give each that quarter.
         "log.cleaner.dedupe.buffer.size" =>
             log_cleaner_dedupe_buffer_size: ByteSize = ByteSize::mib(128),
             Allowed::bytes(ByteSize::mib(1), ByteSize::gib(64));
@@ -148,9 +150,10 @@ macro_rules! append_rows {
             log_cleaner_io_buffer_size: ByteSize = ByteSize::kib(512),
             Allowed::blocks(ByteSize::kib(64), ByteSize::mib(1));
 
-        /// The limit on compaction's reads plus writes, which all shards share.
+        /// The limit on compaction's reads plus writes, which all shards share. Compaction yields to
+        /// producers without it.
         "log.cleaner.io.max.bytes.per.second" =>
-            log_cleaner_io_max_bytes_per_second: Option<ByteSize> = Some(ByteSize::mib(64)),
+            log_cleaner_io_max_bytes_per_second: Option<ByteSize> = None,
             Allowed::bytes(ByteSize::mib(1), ByteSize::gib(1024)).or_unlimited(-1);
     } };
 }

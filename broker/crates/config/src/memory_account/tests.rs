@@ -3,6 +3,8 @@
 use super::*;
 use crate::ConfigLayers;
 
+const STORE: (&str, &str) = ("remote.log.storage.url", "s3://bucket");
+
 fn set(settings: &[(&str, &str)]) -> BrokerConfig {
     let mut layers = ConfigLayers::new();
     for (key, value) in settings {
@@ -13,9 +15,12 @@ fn set(settings: &[(&str, &str)]) -> BrokerConfig {
 
 #[test]
 fn the_defaults_fit_every_limit_from_128_mib() {
-    for limit in [128, 200, 256, 320, 640, 1024, 3000, 1 << 20] {
-        for cores in [1, 2, 7, 32] {
-            let mut config = BrokerConfig::default();
+    for limit in [128, 200, 256, 320, 640, 1024, 3000, 8000, 1 << 20] {
+        for (cores, settings) in [1, 2, 7, 32, 1024]
+            .into_iter()
+            .flat_map(|cores| [(cores, &[][..]), (cores, &[STORE])])
+        {
+            let mut config = set(settings);
             let account = MemoryAccount::new(&config, limit * MIB, cores);
             let sum: u64 = account.parts().iter().map(|(_, bytes)| bytes).sum();
             assert_eq!(sum, account.total());
@@ -29,15 +34,36 @@ fn the_defaults_fit_every_limit_from_128_mib() {
 }
 
 #[test]
-fn a_gib_for_each_core_changes_no_default() {
+fn a_gib_for_each_core_lowers_no_default() {
     for cores in [3, 8, 96] {
-        let mut config = BrokerConfig::default();
-        let account = MemoryAccount::new(&config, (cores as u64) << 30, cores);
-        account.apply(&mut config);
-        assert_eq!(config, BrokerConfig::default());
-        assert_eq!(account.shards(), cores);
-        assert!(account.uses_huge_pages());
+        for (mut config, remote_mib) in [(set(&[]), 256), (set(&[STORE]), (cores << 10) / 10)] {
+            let mut expected = config.clone();
+            let account = MemoryAccount::new(&config, cores << 30, cores as usize);
+            account.apply(&mut config);
+            expected.log_cleaner_dedupe_buffer_size = ByteSize::mib(64 * cores);
+            expected.remote_log_memory_bytes = ByteSize::mib(remote_mib);
+            assert_eq!(config, expected);
+            assert_eq!(account.shards(), cores as usize);
+            assert!(account.uses_huge_pages());
+        }
     }
+}
+
+#[test]
+fn explicit_limits_for_the_broker_do_not_grow_with_its_shards() {
+    let maps = ("log.cleaner.dedupe.buffer.size", "128 MiB");
+    let config = set(&[STORE, maps, ("remote.log.memory.bytes", "256 MiB")]);
+    let mut fitted = config.clone();
+    MemoryAccount::new(&config, 1 << 40, 192).apply(&mut fitted);
+    assert_eq!(fitted, config);
+}
+
+#[test]
+fn tiering_grows_only_into_what_explicit_shards_leave() {
+    let config = set(&[STORE, ("shard.memory.bytes", "256 MiB")]);
+    let account = MemoryAccount::new(&config, 28 << 30, 32);
+    assert_eq!(account.warnings(&config), []);
+    assert!(account.fitted.remote_memory > 256 * MIB);
 }
 
 #[test]

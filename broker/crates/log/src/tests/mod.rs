@@ -32,6 +32,7 @@ mod layers;
 mod lost_journals;
 mod manifests;
 mod many_partitions;
+mod many_shards;
 mod memory;
 mod new_journals;
 mod omitted_partitions;

@@ -1,4 +1,4 @@
-//! A real object store: hands each call to the [`Client`] on the store's thread.
+//! A real object store: hands each call to the [`Client`] on one of the store's threads.
 
 mod answers;
 mod checksum;
@@ -25,18 +25,18 @@ pub(crate) use client::EntryStream;
 #[cfg(test)]
 pub(crate) use reloading::READ_INTERVAL;
 use reloading::ReloadingClient;
-use thread::StoreThread;
+use thread::StoreThreads;
 
 pub(crate) struct RealStore {
     config: Arc<StoreConfig>,
     client: Arc<ReloadingClient>,
-    thread: StoreThread,
+    threads: StoreThreads,
 }
 
 impl RealStore {
     pub(crate) fn new(config: StoreConfig) -> Self {
         Self {
-            thread: StoreThread::new(&config),
+            threads: StoreThreads::new(&config),
             config: Arc::new(config),
             client: Arc::default(),
         }
@@ -134,7 +134,7 @@ impl RealStore {
             client.check_folder().await?;
             work(client).await
         };
-        self.thread.run(call).await
+        self.threads.run(call).await
     }
 }
 

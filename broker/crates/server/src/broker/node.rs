@@ -139,7 +139,7 @@ impl NodeParts {
         let per_shard = ports.into_iter().zip(endpoints.shards).zip(roles).zip(0..);
         let quota_buckets = Arc::default();
         let share_sessions = Arc::default();
-        let remote_store = Arc::new(RemoteStore::new(Arc::clone(&config), Vec::new()));
+        let remote_store = Arc::new(RemoteStore::new(Arc::clone(&config), shards, Vec::new()));
         let mut logs_flushed = Vec::new();
         let mut restarts = Vec::new();
         let mut restart = || {

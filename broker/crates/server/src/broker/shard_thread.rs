@@ -508,16 +508,9 @@ async fn serve_clients(
     join_all(kafka).await;
 }
 
-/// The log cleaner's memory is divided evenly among the shards. Its I/O limit is shared.
 fn log_options(config: &BrokerConfig, shards: u16, open_files: usize) -> LogOptions {
-    let shards = u64::from(shards.max(1));
     LogOptions {
-        compaction: CompactionOptions {
-            map_bytes: config.log_cleaner_dedupe_buffer_size.as_usize() / shards as usize,
-            map_load_factor: config.log_cleaner_io_buffer_load_factor,
-            io_bytes: config.log_cleaner_io_buffer_size.as_usize(),
-            bytes_per_second: None,
-        },
+        compaction: CompactionOptions::of_shard(config, shards),
         journal: JournalOptions {
             file_bytes: config.journal_file_bytes.get(),
             files: config.journal_files,
