@@ -67,14 +67,14 @@ fn scan_files(groups: &[Vec<u8>], first: &GroupHeader) {
                 .groups
                 .is_sorted_by(|a, b| a.header.sequence < b.header.sequence)
         );
-        let mut bodies = journal.bodies(journal.prefetch(0).await?);
+        let mut bodies = journal.bodies(&storage);
         for group in journal.groups.iter().filter(|it| it.is_intact()) {
             for entry in Entries::new(&group.header, bodies.read(group).await?) {
                 let (entry, _) = entry.expect("the group is intact");
                 assert!(journal.touched.contains(&entry.topic_partition));
             }
         }
-        journal.close().await
+        bodies.close().await
     });
     result.expect("the disk works");
 }

@@ -26,4 +26,4 @@ pub use commit::GroupCommitter;
 pub use files::{CheckpointGuard, JournalFiles};
 pub use group::{GroupBuilder, GroupMetadata};
 pub use progress_file::ProgressFile;
-pub use scan::{Prefetched, ScannedBody, ScannedGroup, ScannedJournal, scan_shard_journals};
+pub use scan::{ScannedBody, ScannedGroup, ScannedJournal, scan_shard_journals};

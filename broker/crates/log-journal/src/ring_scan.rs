@@ -36,6 +36,8 @@ pub struct CopiedAppend<'a> {
     pub entry: EntryHeader,
     /// The copy is redundant or stale if the partition's checkpoint has applied this group.
     pub first_group: u64,
+    /// Every group up to this one was written when the copy was made, and no later one.
+    pub written_sequence: u64,
     pub bytes: &'a [u8],
 }
 
@@ -77,15 +79,16 @@ impl ScannedRing {
 
     /// Oldest first.
     pub fn appends(&self) -> impl Iterator<Item = CopiedAppend<'_>> {
-        let entries = self.copies.values();
-        let entries = entries.flat_map(|(header, body)| Entries::new(header, body).flatten());
-        entries.map(|(entry, bytes)| {
-            let (entry, first_group) = entry.out_of_copy();
-            CopiedAppend {
-                entry,
-                first_group,
-                bytes,
-            }
+        self.copies.values().flat_map(|(header, body)| {
+            Entries::new(header, body).flatten().map(|(entry, bytes)| {
+                let (entry, first_group) = entry.out_of_copy();
+                CopiedAppend {
+                    entry,
+                    first_group,
+                    written_sequence: header.written_sequence,
+                    bytes,
+                }
+            })
         })
     }
 }

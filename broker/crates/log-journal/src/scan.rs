@@ -56,11 +56,11 @@ pub enum ScannedBody {
 
 struct ScannedFile {
     path: PathBuf,
-    file: File,
     length: u64,
 }
 
-/// The groups of one generation in one shard's journal files.
+/// The groups of one generation in one shard's journal files. It keeps no file open, so any thread
+/// may use it.
 #[derive(Default)]
 pub struct ScannedJournal {
     files: Vec<ScannedFile>,
@@ -74,6 +74,8 @@ pub struct ScannedJournal {
     pub touched: BTreeSet<TopicPartition>,
     /// The first group with an entry for each of these partitions.
     pub first_groups: BTreeMap<TopicPartition, u64>,
+    /// And the last.
+    pub last_groups: BTreeMap<TopicPartition, u64>,
     /// The last group with an extent, for each partition and base offset of a segment.
     pub last_extents: BTreeMap<(TopicPartition, Offset), u64>,
     /// The old bytes of blocks that were about to be rewritten.
@@ -89,35 +91,11 @@ impl ScannedJournal {
         }
     }
 
-    /// Reads the first window that a replay of the groups after `covered` needs.
-    pub async fn prefetch(&self, covered: u64) -> io::Result<Prefetched> {
-        let mut reader = self.bodies(Prefetched::default());
-        let mut live = self.groups.iter().filter(|it| it.header.sequence > covered);
-        if let Some(first) = live.next().filter(|it| it.is_intact()) {
-            reader.read(first).await?;
-        }
-        let window = reader.current;
-        Ok(Prefetched(
-            window.map(|(file, it)| (file, it.start, it.bytes)),
-        ))
-    }
-
-    pub fn bodies(&self, Prefetched(window): Prefetched) -> BodyReader<'_> {
-        let current = window.map(|(index, start, bytes)| {
-            let ScannedFile { file, length, .. } = &self.files[index];
-            let empty = Window::new(file, *length);
-            (
-                index,
-                Window {
-                    start,
-                    bytes,
-                    ..empty
-                },
-            )
-        });
+    pub fn bodies<'a>(&'a self, storage: &'a Storage) -> BodyReader<'a> {
         BodyReader {
+            storage,
             journal: self,
-            current,
+            current: None,
         }
     }
 
@@ -133,13 +111,6 @@ impl ScannedJournal {
             group.header.sequence, group.position
         )
     }
-
-    pub async fn close(self) -> io::Result<()> {
-        for ScannedFile { file, .. } in self.files {
-            file.close().await?;
-        }
-        Ok(())
-    }
 }
 
 /// Reads the journal files of one shard and keeps the groups of `generation`.
@@ -154,9 +125,9 @@ pub fn scan_shard_journals<'a>(
         for path in paths {
             let file = storage.open(path, OpenMode::Read).await?;
             let length = file.len().await?;
-            scan_file(&file, length, shard, generation, &mut journal).await?;
+            scan_file(Window::new(file, length), shard, generation, &mut journal).await?;
             let path = path.clone();
-            journal.files.push(ScannedFile { path, file, length });
+            journal.files.push(ScannedFile { path, length });
         }
         journal.touched = journal.first_groups.keys().copied().insert_all();
         journal
@@ -184,17 +155,15 @@ pub fn scan_shard_journals<'a>(
 }
 
 async fn scan_file(
-    file: &File,
-    length: u64,
+    mut window: Window,
     shard: ShardId,
     generation: Generation,
     journal: &mut ScannedJournal,
 ) -> io::Result<()> {
-    let mut window = Window::new(file, length);
     let file_index = journal.files.len();
     let mut last_sequence = None;
     let mut position = 0;
-    while position + GROUP_HEADER_BYTES as u64 <= length {
+    while position + GROUP_HEADER_BYTES as u64 <= window.length {
         let header = GroupHeader::decode(window.get(position, GROUP_HEADER_BYTES).await?);
         // A lower sequence is stale data from before the file was recycled, at its end or in a
         // block whose write was lost. Newer groups may still follow.
@@ -229,7 +198,7 @@ async fn scan_file(
             end
         };
     }
-    Ok(())
+    window.file.close().await
 }
 
 impl ScannedJournal {
@@ -248,6 +217,8 @@ impl ScannedJournal {
             first
                 .and_modify(|first| *first = sequence.min(*first))
                 .or_insert(sequence);
+            let last = self.last_groups.entry(entry.topic_partition).or_default();
+            *last = sequence.max(*last);
             if entry.kind == EntryKind::Extent {
                 let segment = (entry.topic_partition, entry.segment_base);
                 let last = self.last_extents.entry(segment).or_default();
@@ -268,25 +239,24 @@ impl ScannedJournal {
     }
 }
 
-/// A file's index, a position in it, and the bytes from there on.
-#[derive(Default)]
-pub struct Prefetched(Option<(usize, u64, Vec<u8>)>);
-
 /// Reads the bodies of scanned groups in large pieces, if they are asked for in order.
 pub struct BodyReader<'a> {
+    storage: &'a Storage,
     journal: &'a ScannedJournal,
     /// The index of the file last read, and the window on it.
-    current: Option<(usize, Window<'a>)>,
+    current: Option<(usize, Window)>,
 }
 
 impl BodyReader<'_> {
     /// Reads a group's body and verifies it again, since a second read may return different bytes.
     pub async fn read(&mut self, group: &ScannedGroup) -> io::Result<&[u8]> {
-        let ScannedFile { path, file, length } = &self.journal.files[group.file];
-        self.current.take_if(|(index, _)| *index != group.file);
-        let (_, window) = self
-            .current
-            .get_or_insert_with(|| (group.file, Window::new(file, *length)));
+        let ScannedFile { path, length } = &self.journal.files[group.file];
+        if (self.current.as_ref()).is_none_or(|(index, _)| *index != group.file) {
+            self.close().await?;
+            let file = self.storage.open(path, OpenMode::Read).await?;
+            self.current = Some((group.file, Window::new(file, *length)));
+        }
+        let (_, window) = self.current.as_mut().expect("the file is open");
         let body_length = group.header.body_length as usize;
         // From the header on, so that the reads are aligned.
         let read = window.get(group.position, GROUP_HEADER_BYTES + body_length);
@@ -298,18 +268,25 @@ impl BodyReader<'_> {
         }
         Ok(body)
     }
+
+    pub async fn close(&mut self) -> io::Result<()> {
+        match self.current.take() {
+            Some((_, window)) => window.file.close().await,
+            None => Ok(()),
+        }
+    }
 }
 
 /// A sliding read buffer over a file.
-struct Window<'a> {
-    file: &'a File,
+struct Window {
+    file: File,
     length: u64,
     start: u64,
     bytes: Vec<u8>,
 }
 
-impl<'a> Window<'a> {
-    fn new(file: &'a File, length: u64) -> Self {
+impl Window {
+    fn new(file: File, length: u64) -> Self {
         Window {
             file,
             length,

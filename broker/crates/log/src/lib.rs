@@ -81,8 +81,8 @@ pub use opening::{CreatedLogs, DirSnapshot, NewPartition};
 pub use quarantine::quarantine_in;
 pub use recovery::{
     AbsenceReason, CheckpointDigest, KnownTopics, LOG_START_CHECKPOINT, LogStarts, Recovered,
-    RecoveryRules, Suspect, encode_log_start, read_log_starts, recover, recover_telling,
-    recover_with_rules,
+    RecoveryRules, Replayer, Replayers, Suspect, encode_log_start, read_log_starts, recover,
+    recover_telling, recover_with_rules,
 };
 #[doc(hidden)]
 pub use recovery::{is_journal_copied, sync_data_directory, sync_data_directory_blocking};

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use corelog_collections::InsertAll;
 use corelog_config::BrokerConfig;
 use corelog_log::{
-    AbsenceReason, KnownTopics, Recovered, RecoveryError, RecoveryRules, recover_with_rules,
+    AbsenceReason, KnownTopics, Recovered, RecoveryError, RecoveryRules, Replayers,
+    recover_with_rules,
 };
 use corelog_metadata::MetadataImage;
 use corelog_protocol::BrokerId;
@@ -29,6 +30,7 @@ impl StartupMetadata {
     pub fn replay_journals<'a>(
         &'a self,
         storage: &'a Storage,
+        replayers: Replayers,
         topics: &'a KnownTopics,
         config: &'a BrokerConfig,
         progress: &'a Progress,
@@ -41,7 +43,16 @@ impl StartupMetadata {
                 partition.is_some_and(|(_, state)| state.replicas.len() > 1)
             });
             let replicated = replicated.insert_all();
-            recover_with_rules(storage, topics, &replicated, &absence, progress, rules).await
+            recover_with_rules(
+                storage,
+                replayers,
+                topics,
+                &replicated,
+                &absence,
+                progress,
+                rules,
+            )
+            .await
         })
     }
 }

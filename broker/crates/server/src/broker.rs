@@ -16,8 +16,9 @@
 //!    With an empty data directory, the node bootstraps or joins a cluster. In a cluster it then
 //!    catches up with the controller, because the local metadata may be older than the local
 //!    partitions.
-//! 7. **Replay all journals on shard 0,** however many shards wrote them. This needs the metadata,
-//!    which lists the deleted topic ids. Partitions in `import/` are imported here.
+//! 7. **Replay all journals,** however many shards wrote them. Shard 0 divides them among all
+//!    shards, and merges the results. This needs the metadata, which lists the deleted topic ids.
+//!    Partitions in `import/` are imported here.
 //! 8. **Start each shard's log and open its partitions,** none of them as leader.
 //! 9. **Register this incarnation.** The broker is unfenced once its shards have applied the
 //!    registration. That bumps the leader epoch of every partition it leads: an epoch must be

@@ -1,6 +1,6 @@
 //! Repeated power losses during appends. Every record acknowledged at `sync` must survive exactly
 //! once, in order and unchanged, and no unsent record may appear. After a process crash, the same
-//! holds for `written`.
+//! holds for `written`. The number of shards changes between starts, and all of them replay.
 //!
 //! The deliberate bugs (canaries) acknowledge before the fsync, recycle the journal before the
 //! segments are fsynced, or lose an acknowledged log start offset. Only a power loss at the right
@@ -14,7 +14,9 @@ use std::time::Duration;
 
 use corelog_log::canary::{Canary, plant};
 use corelog_log::testing::model::{Fault, Model};
-use corelog_log::testing::rig::{EPOCH, batch, small_options, start, start_any, storage, synced};
+use corelog_log::testing::rig::{
+    EPOCH, batch, small_options, start, start_any, start_shards, storage, synced,
+};
 use corelog_log::testing::workload::{
     CHECKSUMS_CHECKED, Plan, Stop, check_all, new_models, plan, round_of_appends,
 };
@@ -360,10 +362,12 @@ fn run_seed(seed: u64, worst: Stop) -> Result<(), Fault> {
         machine.stop(if only_dies { Stop::Kill } else { worst });
         if only_dies || machine.random.random_ratio(1, 4) {
             let steps = machine.random.random_range(1..STEPS_OF_A_START);
+            machine.plan.draw_shards(&mut machine.random);
             machine.start_for(steps);
             machine.stop(worst);
         }
     }
+    machine.plan.draw_shards(&mut machine.random);
     machine.check(&format!("{worst:?}, at the end"))
 }
 
@@ -400,6 +404,7 @@ impl Machine {
     fn work(&mut self, millis: u64, when: &str) -> Result<(), Fault> {
         let (disk, context) = (storage(&self.simulator), self.context(when));
         let seed = self.random.random();
+        self.plan.draw_shards(&mut self.random);
         let round = round_of_appends(&disk, &self.plan, &self.models, seed, &context);
         let ended = self
             .simulator
@@ -410,9 +415,12 @@ impl Machine {
     /// Whether startup completes within `steps` steps.
     fn start_for(&mut self, steps: u64) -> bool {
         let Plan {
-            options, configs, ..
+            options,
+            configs,
+            shards,
+            ..
         } = &self.plan;
-        let start = start_any(storage(&self.simulator), options.clone(), configs);
+        let start = start_shards(*shards, storage(&self.simulator), options.clone(), configs);
         self.simulator.run_steps(steps, start).is_some()
     }
 
@@ -427,9 +435,10 @@ impl Machine {
     fn check(&mut self, when: &str) -> Result<(), Fault> {
         let (disk, context) = (storage(&self.simulator), self.context(when));
         self.simulator.run(async {
-            let rig = start_any(disk, self.plan.options.clone(), &self.plan.configs).await;
+            let plan = &self.plan;
+            let rig = start_shards(plan.shards, disk, plan.options.clone(), &plan.configs).await;
             check_all(&rig, &self.models, &context).await?;
-            rig.shard.close().await.unwrap();
+            rig.close().await;
             Ok(())
         })
     }

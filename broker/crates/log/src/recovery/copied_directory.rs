@@ -34,7 +34,7 @@ use corelog_runtime::{FileStamp, SpacePriority, Storage, is_full, is_media_error
 use futures_util::future::LocalBoxFuture;
 
 use super::KnownTopics;
-use super::replay::ShardJournal;
+use super::scan::ShardJournal;
 use crate::checkpoint::format::{HEADER_BYTES, header, start_checkpoint_path};
 use crate::{Generation, RecoveryError, ShardFile};
 

@@ -15,18 +15,19 @@ use corelog_types::TopicPartition;
 
 use super::last_run::LastRun;
 use super::omitted::find_omitted;
-use super::replay::{Replay, ShardJournal};
-use super::segment_rewrite::Disk;
+use super::plan::ReplayPlan;
+use super::scan::{ShardJournal, scan};
 use super::unreadable::lacks_space;
-use super::{KnownTopics, LOG_START_CHECKPOINT, read_log_starts, scan, write_log_start};
+use super::{KnownTopics, LOG_START_CHECKPOINT, Replayers, read_log_starts, write_log_start};
 use crate::RecoveryError;
 use crate::directories::{directories_of, needs_space};
 
 /// Fails only if the disk does.
 pub(super) async fn complete_deleted(
     storage: &Storage,
+    replayers: &mut Replayers,
     deleted: &BTreeSet<TopicId>,
-    run: &LastRun,
+    run: &mut LastRun,
     journals: &[ShardJournal],
     disk_failed: bool,
 ) -> Result<(), RecoveryError> {
@@ -52,7 +53,7 @@ pub(super) async fn complete_deleted(
     if topics.partitions.is_empty() {
         return Ok(());
     }
-    match replay(storage, &topics, run, disk_failed).await {
+    match replay(storage, replayers, &topics, run, disk_failed).await {
         Err(error) if !error.is_write_failure() || lacks_space(&error) => {
             tracing::warn!(%error, "the files of deleted topics may lack their last records");
             Ok(())
@@ -63,21 +64,25 @@ pub(super) async fn complete_deleted(
 
 async fn replay(
     storage: &Storage,
+    replayers: &mut Replayers,
     topics: &KnownTopics,
-    run: &LastRun,
+    run: &mut LastRun,
     disk_failed: bool,
 ) -> Result<(), RecoveryError> {
-    let journals = scan(storage, topics, run, disk_failed).await?;
+    let journals = scan(storage, replayers, topics, run, disk_failed).await?;
     // Checkpoints omit a log once its deletion has completed its files.
     let mut skipped = find_omitted(storage, topics, run, &journals).await?;
     skipped.extend(run.suspects.clone());
-    let (disk, progress) = (Disk::new(storage, disk_failed), Progress::default());
-    let mut replay = Replay::new(disk, topics, run.partitions.clone(), skipped, &progress);
-    replay
-        .back_up_partial_blocks(&journals, run.generation, &partial_blocks::path())
-        .await?;
-    replay.apply_journals(journals).await?;
-    let replayed = replay.finish().await?.partitions;
+    let (partitions, backup) = (run.partitions.clone(), partial_blocks::path());
+    let plan = ReplayPlan::new(
+        topics,
+        partitions,
+        skipped,
+        disk_failed,
+        &Progress::default(),
+    );
+    let replayed = plan.run(storage, replayers, journals, run.generation, &backup);
+    let replayed = replayed.await?.partitions;
     for (id, name) in &topics.partitions {
         let dir = Path::new(DATA_FOLDER).join(name);
         let known = read_log_starts(storage, &dir.join(LOG_START_CHECKPOINT)).await;

@@ -78,19 +78,6 @@ pub(super) fn find_holes(
     holes
 }
 
-/// The partitions in `known` that shard `index` may have journaled. `owned` lists the partitions in
-/// each shard's checkpoint and journal. A partition stays on one shard for a whole generation, so
-/// those that only other shards list are excluded.
-pub(super) fn possible_partitions<'a>(
-    known: impl Iterator<Item = &'a TopicPartition>,
-    owned: &[BTreeSet<TopicPartition>],
-    index: usize,
-) -> impl Iterator<Item = TopicPartition> {
-    known.copied().filter(move |id| {
-        owned[index].contains(id) || owned.iter().all(|named| !named.contains(id))
-    })
-}
-
 /// The partitions that may have lost entries, during the replay of one journal.
 pub(super) struct UnverifiedPartitions {
     /// The partitions that the journal may contain, each with its last checkpointed sequence.
@@ -215,15 +202,6 @@ mod tests {
         assert_eq!(spans(&holes(&groups, 9, 9)), []);
         assert_eq!(spans(&holes(&[], 3, 5)), [(4, 5)], "a journal that is gone");
         assert_eq!(spans(&holes(&[], 0, 0)), [], "a journal that never was");
-    }
-
-    #[test]
-    fn a_partition_that_another_shard_names_is_verified() {
-        let known = [id(0), id(1), id(2)];
-        let owned = [BTreeSet::from([id(0)]), BTreeSet::from([id(1)])];
-        let of = |index| -> Vec<_> { possible_partitions(known.iter(), &owned, index).collect() };
-        assert_eq!(of(0), [id(0), id(2)]);
-        assert_eq!(of(1), [id(1), id(2)], "nobody names the third");
     }
 
     #[test]

@@ -34,6 +34,10 @@ pub(super) struct LastRun {
     pub(super) generation: Generation,
     pub(super) partitions: BTreeMap<TopicPartition, PartitionStart>,
     pub(super) suspects: BTreeMap<TopicPartition, String>,
+    /// The shard whose checkpoint has given a partition its state.
+    pub(super) listed_by: BTreeMap<TopicPartition, ShardId>,
+    /// What other shards' checkpoints say of those partitions, until [`super::owners`] has chosen.
+    pub(super) further_listings: Vec<(TopicPartition, ShardId, PartitionStart)>,
     pub(super) shards: Vec<LastShard>,
     /// The run predates replication and kept no high watermarks, so all its records are committed.
     pub(super) is_all_committed: bool,
@@ -197,6 +201,8 @@ impl LastRun {
             generation,
             partitions: BTreeMap::new(),
             suspects: BTreeMap::new(),
+            listed_by: BTreeMap::new(),
+            further_listings: Vec::new(),
             shards: Vec::new(),
             is_all_committed: false,
             lost_start: None,
@@ -296,11 +302,17 @@ impl LastRun {
                 shard.checkpoint = Some(path);
                 shard.overlay = overlay.partitions.keys().copied().insert_all();
                 shard.covered_sequence = overlay.covered_sequence;
-                shard.flushed_sequence = overlay.flushed_sequence;
+                shard.flushed_sequence = overlay.flushed_sequence.max(overlay.covered_sequence);
                 // A shard's checkpoint lists a suspect partition only after its old log was
                 // removed.
                 self.suspects.retain(|id, _| !shard.overlay.contains(id));
-                self.partitions.extend(overlay.partitions);
+                for (partition, start) in overlay.partitions {
+                    if *self.listed_by.entry(partition).or_insert(id) == id {
+                        self.partitions.insert(partition, start);
+                    } else {
+                        self.further_listings.push((partition, id, start));
+                    }
+                }
             }
         }
         self.shards.push(shard);

@@ -13,7 +13,7 @@ use corelog_runtime::{SpacePriority, Storage};
 use corelog_types::TopicPartition;
 
 use super::last_run::{LastRun, QUARANTINE_PREFIX};
-use super::replay::ShardJournal;
+use super::scan::ShardJournal;
 use super::{KnownTopics, RecoveryRules};
 use crate::checkpoint::format::{Checkpoint, HEADER_BYTES, MAX_CHECKPOINT_BYTES, header};
 use crate::{Generation, RecoveryError, ShardFile};

@@ -1,9 +1,10 @@
 //! Recovery at startup: loads the checkpoints and replays the previous run's journals.
 //!
-//! One executor replays all journals before any shard opens a log, so the shard count may change
-//! between runs. Entries are applied in write order. Each partition is rewritten from its
-//! checkpointed position, because unsynced segment data cannot be trusted. Finally, one checkpoint
-//! of all partitions starts a new generation, which invalidates the old journals.
+//! All journals are replayed before any shard opens a log, so the shard count may change between
+//! runs. The first shard decides, and all shards [read and apply](replayers) the journals. Entries are
+//! applied in write order. Each partition is rewritten from its checkpointed position, because
+//! unsynced segment data cannot be trusted. Finally, one checkpoint of all partitions starts a new
+//! generation, which invalidates the old journals.
 //!
 //! A partition that may have lost acknowledged records becomes *suspect*: its files are no longer
 //! modified, and the relevant journals are preserved. All other partitions are served.
@@ -18,10 +19,14 @@ mod last_run;
 mod log_start_checkpoint;
 mod lost_checkpoints;
 mod omitted;
+mod owners;
 mod partition_replay;
+mod plan;
 mod replay;
+mod replayers;
 mod ring;
 mod rules;
+mod scan;
 mod segment_rewrite;
 mod unreadable;
 
@@ -33,39 +38,33 @@ use corelog_log_core::canary::{Canary, is_planted};
 use corelog_log_core::partition::Redundancy;
 use corelog_log_core::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use corelog_log_core::resources::failure_marker;
-use corelog_log_journal::ring_scan::ScannedRing;
-use corelog_log_journal::{ScannedJournal, partial_blocks, scan_shard_journals};
+use corelog_log_journal::partial_blocks;
 use corelog_protocol::TopicId;
 use corelog_runtime::{Progress, Storage};
 use corelog_types::TopicPartition;
 use futures_util::future::LocalBoxFuture;
-use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::checkpoint::format::{Checkpoint, start_checkpoint_path};
 use super::{Generation, PartitionStart, RecoveryError};
 pub use checkpoint_digest::CheckpointDigest;
-use copied_directory::{has_restored_extents, record_copy, record_identity};
+use copied_directory::record_identity;
 pub use copied_directory::{is_journal_copied, sync_data_directory, sync_data_directory_blocking};
 use deleted::complete_deleted;
 pub use departed::AbsenceReason;
 use departed::finish_departures;
 pub(crate) use departed::quarantine;
-use journal_holes::possible_partitions;
 use last_run::{LastRun, LastShard, discard_journals, journal_quarantine_dir};
 pub(crate) use log_start_checkpoint::write_log_start;
 pub use log_start_checkpoint::{
     LOG_START_CHECKPOINT, LogStarts, encode_log_start, read_log_starts,
 };
 use lost_checkpoints::{record_generation, without_checkpoint};
-use omitted::{find_omitted, may_omit_any};
-use replay::{Replay, ShardJournal};
-use ring::{find_loss, read_ring};
+use omitted::find_omitted;
+use plan::{Outcome, ReplayPlan};
+pub use replayers::{Replayer, Replayers};
 pub use rules::RecoveryRules;
-use segment_rewrite::Disk;
+use scan::{ShardJournal, scan};
 use unreadable::{retry_unreadable, with_journals_in};
-
-/// Shards whose journals are read at the same time.
-const SCANNED_AT_ONCE: usize = 4;
 
 /// What the metadata knows about partitions.
 #[derive(Debug, Clone, Default)]
@@ -123,7 +122,17 @@ pub async fn recover_telling(
     let synced = sync_data_directory(storage).await;
     synced.map_err(RecoveryError::io("sync", Path::new(".")))?;
     let (replicated, rules) = (BTreeSet::new(), RecoveryRules::ALONE);
-    recover_with_rules(storage, topics, &replicated, &|_| None, progress, rules).await
+    let alone = Replayers::default();
+    recover_with_rules(
+        storage,
+        alone,
+        topics,
+        &replicated,
+        &|_| None,
+        progress,
+        rules,
+    )
+    .await
 }
 
 /// Like [`recover_telling`], and drops the partitions that have left this broker. `absence` is
@@ -132,6 +141,7 @@ pub async fn recover_telling(
 /// made the data directory durable, with `sync_data_directory`.
 pub fn recover_with_rules<'a>(
     storage: &'a Storage,
+    mut replayers: Replayers,
     topics: &'a KnownTopics,
     replicated: &'a BTreeSet<TopicPartition>,
     absence: &'a dyn Fn(TopicPartition) -> Option<AbsenceReason>,
@@ -139,8 +149,16 @@ pub fn recover_with_rules<'a>(
     rules: RecoveryRules,
 ) -> LocalBoxFuture<'a, Result<Recovered, RecoveryError>> {
     Box::pin(async move {
-        let recovered =
-            replay_journals(storage, topics, replicated, absence, progress, rules).await;
+        let recovered = replay_journals(
+            storage,
+            &mut replayers,
+            topics,
+            replicated,
+            absence,
+            progress,
+            rules,
+        )
+        .await;
         if recovered
             .as_ref()
             .is_err_and(RecoveryError::is_write_failure)
@@ -153,6 +171,7 @@ pub fn recover_with_rules<'a>(
 
 async fn replay_journals(
     storage: &Storage,
+    replayers: &mut Replayers,
     topics: &KnownTopics,
     replicated: &BTreeSet<TopicPartition>,
     absence: &dyn Fn(TopicPartition) -> Option<AbsenceReason>,
@@ -171,8 +190,17 @@ async fn replay_journals(
     let mark = Path::new(JOURNAL_FOLDER);
     let disk_failed = failure_marker::exists(storage).await;
     let disk_failed = disk_failed.map_err(RecoveryError::io("stat", mark))?;
-    let journals = scan(storage, topics, &last_run, disk_failed).await?;
-    complete_deleted(storage, &topics.deleted, &last_run, &journals, disk_failed).await?;
+    let journals = scan(storage, replayers, topics, &mut last_run, disk_failed).await?;
+    let deleted = &topics.deleted;
+    complete_deleted(
+        storage,
+        replayers,
+        deleted,
+        &mut last_run,
+        &journals,
+        disk_failed,
+    )
+    .await?;
     last_run
         .suspects
         .retain(|id, _| !topics.deleted.contains(&id.topic_id));
@@ -197,19 +225,24 @@ async fn replay_journals(
     let old_suspects = std::mem::take(&mut last_run.suspects);
     let mut suspects = old_suspects.clone();
     suspects.extend(omitted.clone());
-    let disk = Disk::new(storage, disk_failed);
-    let mut replay = Replay::new(disk, topics, partitions, suspects, progress);
-    replay
-        .back_up_partial_blocks(&journals, last_run.generation, &partial_blocks::path())
-        .await?;
-    replay.apply_journals(journals).await?;
-    let mut outcome = replay.finish().await?;
+    let plan = ReplayPlan::new(topics, partitions, suspects, disk_failed, progress);
+    let backup = partial_blocks::path();
+    let replayed = plan.run(storage, replayers, journals, last_run.generation, &backup);
+    let mut outcome = replayed.await?;
     if last_run.is_all_committed {
         for start in outcome.partitions.values_mut() {
             start.high_watermark = start.next_offset;
         }
     }
-    retry_unreadable(storage, topics, replicated, progress, &mut outcome).await?;
+    retry_unreadable(
+        storage,
+        replayers,
+        topics,
+        replicated,
+        progress,
+        &mut outcome,
+    )
+    .await?;
 
     // Preserve journals before the new generation invalidates them.
     let is_new = |id: &TopicPartition| !old_suspects.contains_key(id);
@@ -280,92 +313,6 @@ async fn replay_journals(
     })
 }
 
-/// Scans all shards' journals and determines which partitions each may contain.
-async fn scan(
-    storage: &Storage,
-    topics: &KnownTopics,
-    last_run: &LastRun,
-    disk_failed: bool,
-) -> Result<Vec<ShardJournal>, RecoveryError> {
-    let generation = last_run.generation;
-    let may_skip = !may_omit_any(storage, topics, last_run).await?;
-    let mut scans = stream::iter(&last_run.shards)
-        .map(|shard| async move {
-            let is_skipped = may_skip && shard.is_all_covered();
-            let ring = match is_skipped {
-                true => ScannedRing::default(),
-                false => read_ring(storage, shard, generation).await?,
-            };
-            let journal = match is_skipped {
-                true => ScannedJournal::covered(last_run.journaled_by(shard)),
-                false => scan_shard_journals(storage, &shard.journals, shard.id, generation)
-                    .await
-                    .map_err(RecoveryError::io("read", Path::new(JOURNAL_FOLDER)))?,
-            };
-            let recorded = shard.progress.as_ref().map_or(0, |it| it.flushed_sequence);
-            let kept = recorded
-                .max(journal.flushed_sequence)
-                .max(shard.flushed_sequence);
-            Ok::<_, RecoveryError>(ShardJournal {
-                shard: shard.clone(),
-                touched: ring
-                    .appends()
-                    .map(|it| it.entry.topic_partition)
-                    .chain(journal.touched.iter().copied())
-                    .insert_all(),
-                ring_loss: None,
-                ring,
-                journal,
-                kept,
-                possible_partitions: BTreeMap::new(),
-            })
-        })
-        .buffered(SCANNED_AT_ONCE);
-    let mut journals = Vec::new();
-    while let Some(journal) = scans.try_next().await? {
-        journals.push(journal);
-    }
-    if generation.is_since(storage.boot()) && !disk_failed {
-        if is_journal_copied(storage).await? {
-            tracing::info!(
-                "the journal is read as after a power cut: its files have new inodes or ctimes, as \
-                 after a copy, chown or chmod"
-            );
-        } else if has_restored_extents(storage, topics, &journals).await? {
-            tracing::warn!("segments were restored, so the journal is read as after a power cut");
-            record_copy(storage, generation).await?;
-        } else {
-            journals.iter_mut().for_each(expect_unsynced_writes);
-        }
-    }
-    let owned: Vec<BTreeSet<TopicPartition>> = journals
-        .iter()
-        .map(|it| it.shard.overlay.union(&it.touched).copied().insert_all())
-        .collect();
-    for (index, journal) in journals.iter_mut().enumerate() {
-        let ids = topics.partitions.keys();
-        let ids = ids.filter(|id| !last_run.suspects.contains_key(id));
-        journal.possible_partitions = possible_partitions(ids, &owned, index)
-            .map(|id| {
-                let start = last_run.partitions.get(&id);
-                (id, start.map_or(0, |start| start.applied_sequence))
-            })
-            .insert_all();
-    }
-    Ok(journals)
-}
-
-/// If only the process has ended, every completed write must be there, fsynced or not.
-fn expect_unsynced_writes(scanned: &mut ShardJournal) {
-    let (shard, ring) = (&scanned.shard, &scanned.ring);
-    let recorded = shard.progress.as_ref().map_or(0, |it| it.written_sequence);
-    let written = recorded
-        .max(scanned.journal.written_sequence)
-        .max(ring.written_sequence());
-    scanned.kept = scanned.kept.max(written);
-    scanned.ring_loss = find_loss(ring, shard).filter(|_| !shard.is_all_covered());
-}
-
 /// Partitions in checkpoints or journals that the metadata neither assigns here nor marks as
 /// deleted. They were moved, or the metadata was lost or rolled back.
 fn unknown_partitions(
@@ -409,7 +356,7 @@ impl ShardCoverage {
         ShardCoverage {
             shard: journal.shard.clone(),
             touched: journal.touched.clone(),
-            has_holes: !journal.holes().is_empty() || journal.ring_loss.is_some(),
+            has_holes: journal.has_losses(),
         }
     }
 
@@ -424,7 +371,7 @@ impl ShardCoverage {
 async fn begin_generation(
     storage: &Storage,
     generation: Generation,
-    outcome: &replay::Outcome,
+    outcome: &Outcome,
     rules: RecoveryRules,
 ) -> Result<(), RecoveryError> {
     let mut suspects = outcome.suspects.clone();

@@ -9,7 +9,7 @@
 //! So an unlisted partition is suspect (not served, because it may have lost records) if it shows a
 //! trace that only a checkpoint leaves:
 //!
-//! - a journal entry in a group that the shard's checkpoint covers;
+//! - an entry that is older than its shard's checkpoint, or entries of several shards;
 //! - for a new partition, a `leader-epoch-checkpoint` together with a segment that is non-empty or
 //!   does not start at 0 (Kafka writes that file for empty partitions too);
 //! - for an older partition, a trimmed segment beyond the known end, or no segment at the log start
@@ -35,9 +35,9 @@ use corelog_types::TopicPartition;
 
 use super::KnownTopics;
 use super::last_run::{LastRun, LastShard};
-use super::replay::ShardJournal;
-use crate::ShardFile;
-use crate::{PartitionStart, RecoveryError};
+use super::owners::unlisted_owners;
+use super::scan::ShardJournal;
+use crate::{PartitionStart, RecoveryError, ShardFile};
 
 /// The size limit for Kafka's text files in a partition directory.
 const LARGEST_TEXT: u64 = 1 << 20;
@@ -57,8 +57,7 @@ pub(super) async fn may_omit_any(
         return Ok(false);
     }
     for (id, dir) in &topics.partitions {
-        let is_named = last_run.shards.iter().any(|it| it.overlay.contains(id));
-        if is_named || last_run.suspects.contains_key(id) {
+        if last_run.listed_by.contains_key(id) || last_run.suspects.contains_key(id) {
             continue;
         }
         let dir = Path::new(DATA_FOLDER).join(dir);
@@ -86,19 +85,23 @@ pub(super) async fn find_omitted(
     let has_journals = journals.iter().any(|it| !it.shard.journals.is_empty());
     let may_lag = has_checkpoints || !has_journals;
     let copied_ends = copied_ends(last_run, journals);
+    let (owners, mut covering) = (unlisted_owners(last_run, journals), BTreeMap::new());
+    for journal in journals {
+        let earlier = journal.touched_before_checkpoint().into_iter();
+        covering.extend(earlier.map(|id| (id, journal.shard.id)));
+    }
     for (&id, dir) in &topics.partitions {
-        let is_named = journals.iter().any(|it| it.shard.overlay.contains(&id));
-        if is_named || last_run.suspects.contains_key(&id) {
+        if last_run.listed_by.contains_key(&id) || last_run.suspects.contains_key(&id) {
             continue;
         }
-        let covering = journals.iter().find(|it| {
-            let first = it.journal.first_groups.get(&id);
-            first.is_some_and(|first| *first <= it.shard.covered_sequence)
-        });
-        if let Some(covering) = covering {
-            let path = ShardFile::Checkpoint.path(covering.shard.id);
-            let path = path.display();
-            let reason = format!("{path} covers records of it and does not name it");
+        if owners.get(&id).is_some_and(Option::is_none) {
+            let reason = match covering.get(&id) {
+                Some(shard) => format!(
+                    "{} covers records of it and does not name it",
+                    ShardFile::Checkpoint.path(*shard).display()
+                ),
+                None => "several shards have journaled it, and no checkpoint names it".to_owned(),
+            };
             omitted.insert(id, reason);
             continue;
         }

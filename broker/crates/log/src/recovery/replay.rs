@@ -1,233 +1,87 @@
-//! Applying journal entries to segments, in the order they were written.
+//! Applies one journal's entries to the segments of the partitions that it owns, in the order in which
+//! they were written. It runs on any shard.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use corelog_collections::InsertAll;
 use corelog_log_core::canary::{Canary, is_planted};
-use corelog_log_core::partition::Redundancy;
 use corelog_log_core::paths::{DATA_FOLDER, JOURNAL_FOLDER};
-use corelog_log_core::reread::read_with_retries;
 use corelog_log_core::segments::log_file_name;
 use corelog_log_journal::format::{EntryHeader, EntryKind};
-use corelog_log_journal::partial_blocks::{self, PartialBlocks};
 use corelog_log_journal::ring_scan::ScannedRing;
-use corelog_log_journal::{Prefetched, ScannedGroup, ScannedJournal};
-use corelog_runtime::{BLOCK, OpenMode, PartRead, Progress};
+use corelog_log_journal::{ScannedGroup, ScannedJournal};
+use corelog_runtime::{BLOCK, OpenMode, Storage};
 use corelog_types::TopicPartition;
-use crc32c::crc32c;
+use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, stream};
 
-use super::journal_holes::{Hole, UnverifiedPartitions, find_holes};
-use super::last_run::LastShard;
+use super::journal_holes::UnverifiedPartitions;
 use super::partition_replay::{PartitionReplay, ReplayError};
+use super::plan::{Outcome, ReplayPlan};
+use super::scan::ShardJournal;
 use super::segment_rewrite::{Disk, Unsynced, WRITE_BYTES};
-use super::unreadable::{is_unreadable, unreadable_reason};
-use super::{KnownTopics, SCANNED_AT_ONCE};
-use crate::{Generation, PartitionStart, RecoveryError};
+use crate::{PartitionStart, RecoveryError};
 
-/// The most bytes buffered across all partitions before they are written.
+/// The most bytes buffered across all partitions before they are written. A shard with less than twice
+/// this memory buffers less.
 const MAX_BUFFERED_BYTES: usize = 64 << 20;
 /// Segments that stay open between their writes; one more closes them all.
 const OPEN_FILES: usize = 32;
-/// Partitions whose files are read or written at the same time. Reading one back takes two windows
-/// of memory.
-const CONCURRENCY: usize = 16;
-/// Partitions that share a sync of their files, and the bytes that wait for it.
+/// One partition's files are read or written at a time for each this many bytes that may be buffered.
+/// Reading one back takes two windows of memory.
+const BYTES_PER_CONCURRENT_PARTITION: usize = 4 << 20;
+/// Partitions that share a sync of their files.
 const SYNCED_TOGETHER: usize = 2500;
-const UNSYNCED_BYTES: usize = 16 << 20;
+/// The bytes that wait for that sync are this fraction of those that may be buffered.
+const UNSYNCED_DIVISOR: usize = 4;
 
-/// The journal of one shard, and what else its replay must know.
-pub(super) struct ShardJournal {
-    pub(super) shard: LastShard,
-    pub(super) journal: ScannedJournal,
-    pub(super) ring: ScannedRing,
-    /// Set if the ring lacks copies that may have been acknowledged.
-    pub(super) ring_loss: Option<String>,
-    /// The partitions with an entry in the journal or the ring.
-    pub(super) touched: BTreeSet<TopicPartition>,
-    /// Groups up to this one must be intact: they were fsynced, or were written and the machine has
-    /// not rebooted since.
-    pub(super) kept: u64,
-    /// The partitions that the journal may contain, each with its last checkpointed sequence.
-    pub(super) possible_partitions: BTreeMap<TopicPartition, u64>,
-}
-
-impl ShardJournal {
-    /// Flushed groups that are corrupt or missing.
-    pub(super) fn holes(&self) -> Vec<Hole> {
-        let journal = &self.journal;
-        let name = format!("the journal of shard {}", self.shard.id.get());
-        find_holes(
-            &journal.groups,
-            self.shard.covered_sequence,
-            self.kept,
-            &name,
-            |group| journal.place(group),
-        )
-    }
-}
-
-/// The result of replaying all journals.
-pub(super) struct Outcome {
-    pub(super) partitions: BTreeMap<TopicPartition, PartitionStart>,
-    pub(super) suspects: BTreeMap<TopicPartition, String>,
-    pub(super) groups: u64,
-    pub(super) bytes: u64,
-}
-
-pub(super) struct Replay<'a> {
+struct Replay<'a> {
     disk: Disk<'a>,
-    progress: &'a Progress,
-    topics: &'a KnownTopics,
-    partitions: BTreeMap<TopicPartition, PartitionStart>,
-    suspects: BTreeMap<TopicPartition, String>,
-    begun: PartialBlocks,
+    plan: &'a ReplayPlan,
+    owned: BTreeSet<TopicPartition>,
+    /// The partitions that were replayed, and the new suspects.
+    outcome: Outcome,
     open: BTreeMap<TopicPartition, PartitionReplay>,
     /// The partitions that may have a file open.
     writing: BTreeSet<TopicPartition>,
     /// The journals and segments that hold replayed groups which may not have been fsynced.
     unsynced_sources: BTreeSet<PathBuf>,
     buffered_bytes: usize,
-    groups: u64,
-    bytes: u64,
+    max_buffered_bytes: usize,
 }
 
-impl<'a> Replay<'a> {
-    /// The files of `suspects` are not touched.
-    pub(super) fn new(
-        disk: Disk<'a>,
-        topics: &'a KnownTopics,
-        partitions: BTreeMap<TopicPartition, PartitionStart>,
-        suspects: BTreeMap<TopicPartition, String>,
-        progress: &'a Progress,
-    ) -> Replay<'a> {
-        Replay {
-            disk,
-            progress,
-            topics,
-            partitions,
-            suspects,
-            begun: PartialBlocks::new(),
+/// Replays `journal` with about `memory_bytes`, and makes the result durable.
+pub(super) fn replay_journal(
+    storage: Storage,
+    (plan, mut journal, memory_bytes): (Arc<ReplayPlan>, ShardJournal, usize),
+) -> LocalBoxFuture<'static, Result<Outcome, RecoveryError>> {
+    Box::pin(async move {
+        let mut replay = Replay {
+            disk: Disk::new(&storage, plan.disk_failed),
+            plan: &plan,
+            owned: std::mem::take(&mut journal.owned),
+            outcome: Outcome::default(),
             open: BTreeMap::new(),
             writing: BTreeSet::new(),
             unsynced_sources: BTreeSet::new(),
             buffered_bytes: 0,
-            groups: 0,
-            bytes: 0,
-        }
-    }
-
-    /// Backs up the partial last blocks of the partitions that will be rewritten, in `backup`. One that
-    /// is intact nowhere is taken as it is, if other replicas can repair it.
-    pub(super) async fn back_up_partial_blocks(
-        &mut self,
-        journals: &[ShardJournal],
-        generation: Generation,
-        backup: &Path,
-    ) -> Result<(), RecoveryError> {
-        let storage = self.disk.storage;
-        let mut saved = vec![partial_blocks::load(storage, backup, generation).await?];
-        for path in journals.iter().flat_map(|it| &it.shard.saved_blocks) {
-            saved.push(partial_blocks::load(storage, path, generation).await?);
-        }
-        let touched: BTreeSet<_> = journals
-            .iter()
-            .flat_map(|it| &it.touched)
-            .filter(|id| !self.suspects.contains_key(id))
-            .copied()
-            .insert_all();
-        let mut checkpointed = Vec::new();
-        let mut ends = Vec::new();
-        for id in touched {
-            let dir = self.topics.partitions.get(&id);
-            if let (Some(dir), Some(start)) = (dir, self.partitions.get(&id))
-                && start.position > 0
-            {
-                let path = Path::new(DATA_FOLDER).join(dir);
-                let path = path.join(log_file_name(start.segment_base));
-                let begun = partial_bytes(start);
-                ends.push((path.clone(), start.position - begun as u64, begun));
-                checkpointed.push((id, path, start));
-            }
-        }
-        let ends = read_with_retries(storage, ends).await;
-        let (mut torn, mut corrupt) = (Vec::new(), Vec::new());
-        for ((id, path, start), end) in checkpointed.into_iter().zip(ends) {
-            let on_disk = match partial_block(&path, start, end) {
-                Ok(on_disk) => on_disk,
-                Err(reason) => {
-                    self.suspects.insert(id, reason);
-                    continue;
-                }
-            };
-            let begun = partial_bytes(start);
-            if begun == 0 {
-                continue;
-            }
-            let is_intact = |bytes: &&[u8]| crc32c(bytes) == start.block_crc;
-            if on_disk.get(..begun).filter(is_intact).is_some() {
-                self.begun.insert(id, on_disk);
-                continue;
-            }
-            torn.push(id);
-            let journaled = journals.iter().filter_map(|it| it.journal.blocks.get(&id));
-            let copies = saved.iter().filter_map(|it| it.get(&id));
-            let copies = copies.chain(journaled.flatten());
-            let mut block = copies.filter_map(|it| it.get(..begun)).find(is_intact);
-            if block.is_none() && start.redundancy == Redundancy::Replicated {
-                // An interrupted recovery has saved the block, and may have torn it since.
-                block = saved[0].get(&id).unwrap_or(&on_disk).get(..begun);
-                corrupt.push(id);
-            }
-            if let Some(block) = block {
-                self.begun.insert(id, block.to_vec());
-            }
-        }
-        for id in corrupt {
-            self.partitions.entry(id).and_modify(|start| {
-                start.redundancy = Redundancy::ReplayedOverCorruption(start.segment_base);
-            });
-        }
-        if !self.begun.is_empty() {
-            // An interrupted recovery may have torn a block that this one cannot read.
-            let mut blocks = saved.swap_remove(0);
-            blocks.extend(self.begun.clone());
-            let bytes = partial_blocks::encode(generation, &blocks);
-            let written = storage.replace_file(backup, &bytes).await;
-            written.map_err(RecoveryError::io("write", backup))?;
-        }
-        for id in torn {
+            max_buffered_bytes: MAX_BUFFERED_BYTES.min(memory_bytes / 2),
+        };
+        for id in &plan.torn {
             // Restore the torn block even if no entry is replayed.
-            self.open(id)?;
+            if replay.owned.contains(id) {
+                replay.open(*id)?;
+            }
         }
-        Ok(())
-    }
+        replay.apply_journal(journal).await?;
+        replay.finish().await
+    })
+}
 
-    /// Applies the journals in order, while the next ones are read.
-    pub(super) async fn apply_journals(
-        &mut self,
-        journals: Vec<ShardJournal>,
-    ) -> Result<(), RecoveryError> {
-        let prefetches = stream::iter(journals).map(|it| async {
-            let prefetched = it.journal.prefetch(it.shard.covered_sequence).await;
-            (it, prefetched)
-        });
-        let mut prefetches = prefetches.buffered(SCANNED_AT_ONCE);
-        while let Some((journal, prefetched)) = prefetches.next().await {
-            let prefetched =
-                prefetched.map_err(RecoveryError::io("read", Path::new(JOURNAL_FOLDER)))?;
-            self.apply_journal(journal, prefetched).await?;
-        }
-        Ok(())
-    }
-
-    async fn apply_journal(
-        &mut self,
-        from: ShardJournal,
-        prefetched: Prefetched,
-    ) -> Result<(), RecoveryError> {
+impl Replay<'_> {
+    async fn apply_journal(&mut self, from: ShardJournal) -> Result<(), RecoveryError> {
         let mut holes = from.holes().into_iter().peekable();
         let ShardJournal {
             shard,
@@ -247,7 +101,7 @@ impl<'a> Replay<'a> {
         let mut unverified = UnverifiedPartitions::new(possible_partitions);
         // Missing groups up to here are covered or reported as holes. A later one ends the journal.
         let mut unbroken = covered.max(kept);
-        let (dir, mut bodies) = (Path::new(JOURNAL_FOLDER), journal.bodies(prefetched));
+        let (dir, mut bodies) = (Path::new(JOURNAL_FOLDER), journal.bodies(self.disk.storage));
         for group in &journal.groups {
             let sequence = group.header.sequence;
             while let Some(hole) = holes.next_if(|hole| hole.first <= sequence) {
@@ -276,6 +130,8 @@ impl<'a> Replay<'a> {
             tracing::info!(shard, sequence, "the journal ends with {problem}");
             break;
         }
+        let closed = bodies.close().await;
+        closed.map_err(RecoveryError::io("close", dir))?;
         if unbroken > covered.max(journal.flushed_sequence) {
             self.unsynced_sources.extend(shard.journals);
         }
@@ -286,8 +142,7 @@ impl<'a> Replay<'a> {
         if self.apply_ring(&ring).await? {
             self.unsynced_sources.extend(shard.rings);
         }
-        let closed = journal.close().await;
-        closed.map_err(RecoveryError::io("close", dir))
+        Ok(())
     }
 
     /// Applies the copies that continue their partitions. Returns whether there were any. A copy
@@ -313,9 +168,9 @@ impl<'a> Replay<'a> {
                 applied_any |= self
                     .apply_entry(sequence, entry, copy.bytes, &mut unverified)
                     .await?;
-                self.bytes += copy.bytes.len() as u64;
+                self.outcome.bytes += copy.bytes.len() as u64;
             }
-            if self.buffered_bytes > MAX_BUFFERED_BYTES {
+            if self.buffered_bytes > self.max_buffered_bytes {
                 self.write_buffered(&unverified).await?;
             }
         }
@@ -328,10 +183,7 @@ impl<'a> Replay<'a> {
         suspects: impl IntoIterator<Item = (TopicPartition, String)>,
     ) -> Result<(), RecoveryError> {
         for (id, reason) in suspects {
-            // A later startup may lack the evidence of this loss, and must not replay the partition.
-            if self.suspects.get(&id).is_none_or(|it| is_unreadable(it)) {
-                self.suspects.insert(id, reason);
-            }
+            self.outcome.suspect(id, reason);
             if let Some(mut partition) = self.open.remove(&id) {
                 self.buffered_bytes -= partition.buffered_bytes().min(self.buffered_bytes);
                 partition.close_file().await?;
@@ -375,27 +227,32 @@ impl<'a> Replay<'a> {
             applied_any |= is_applied;
         }
         if applied_any {
-            self.groups += 1;
-            self.bytes += body.len() as u64;
+            self.outcome.groups += 1;
+            self.outcome.bytes += body.len() as u64;
         }
-        if self.buffered_bytes > MAX_BUFFERED_BYTES {
+        if self.buffered_bytes > self.max_buffered_bytes {
             self.write_buffered(unverified).await?;
         }
         Ok(true)
     }
 
-    /// Whether the entry's partition exists, is not suspect, and has no checkpoint that covers the
-    /// entry.
+    /// Whether the entry's partition exists, belongs to this journal, is not suspect, and has no
+    /// checkpoint that covers the entry.
     fn needs_replay(&self, sequence: u64, entry: &EntryHeader) -> bool {
         let id = entry.topic_partition;
-        let start = self.partitions.get(&id);
-        self.topics.partitions.contains_key(&id)
-            && !self.suspects.contains_key(&id)
+        let start = self.plan.partitions.get(&id);
+        self.plan.topics.partitions.contains_key(&id)
+            && self.owned.contains(&id)
+            && !self.is_suspect(id)
             && start.is_none_or(|start| sequence > start.applied_sequence)
     }
 
+    fn is_suspect(&self, id: TopicPartition) -> bool {
+        self.plan.suspects.contains_key(&id) || self.outcome.suspects.contains_key(&id)
+    }
+
     fn segment_path(&self, entry: &EntryHeader) -> PathBuf {
-        let dir = &self.topics.partitions[&entry.topic_partition];
+        let dir = &self.plan.topics.partitions[&entry.topic_partition];
         Path::new(DATA_FOLDER)
             .join(dir)
             .join(log_file_name(entry.segment_base))
@@ -464,7 +321,7 @@ impl<'a> Replay<'a> {
             }
             Err(ReplayError::Suspect(reason)) => {
                 partition.close_file().await?;
-                self.suspects.insert(id, reason);
+                self.outcome.suspects.insert(id, reason);
             }
             Err(ReplayError::Failed(error)) => return Err(error),
         }
@@ -492,18 +349,18 @@ impl<'a> Replay<'a> {
 
     /// Opens a partition's replay unless it is open or suspect.
     fn open(&mut self, id: TopicPartition) -> Result<(), RecoveryError> {
-        if self.open.contains_key(&id) || self.suspects.contains_key(&id) {
+        if self.open.contains_key(&id) || self.is_suspect(id) {
             return Ok(());
         }
-        let dir = Path::new(DATA_FOLDER).join(&self.topics.partitions[&id]);
-        let start = self.partitions.get(&id).cloned();
+        let dir = Path::new(DATA_FOLDER).join(&self.plan.topics.partitions[&id]);
+        let start = self.plan.partitions.get(&id).cloned();
         let start = start.unwrap_or_else(PartitionStart::empty);
-        match PartitionReplay::new(dir, start, self.begun.get(&id).cloned()) {
+        match PartitionReplay::new(dir, start, self.plan.begun.get(&id).cloned()) {
             Ok(partition) => {
                 self.open.insert(id, partition);
             }
             Err(ReplayError::Suspect(reason)) => {
-                self.suspects.insert(id, reason);
+                self.outcome.suspects.insert(id, reason);
             }
             Err(ReplayError::Failed(error)) => return Err(error),
         }
@@ -552,31 +409,16 @@ impl<'a> Replay<'a> {
         synced.map_err(RecoveryError::io("sync", Path::new(JOURNAL_FOLDER)))
     }
 
-    /// Verifies and completes every replayed partition, and returns the state of all partitions.
-    pub(super) async fn finish(mut self) -> Result<Outcome, RecoveryError> {
+    /// Verifies and completes every replayed partition.
+    async fn finish(mut self) -> Result<Outcome, RecoveryError> {
         self.sync_sources().await?;
         let mut open = std::mem::take(&mut self.open).into_iter();
-        self.progress.begin("restoring partitions", open.len());
+        self.plan.progress.advance(self.owned.len() - open.len());
         while open.len() > 0 {
             let some = open.by_ref().take(SYNCED_TOGETHER).collect();
             self.finish_some(some).await?;
         }
-        let (known, suspects) = (&self.topics.partitions, &self.suspects);
-        self.partitions
-            .retain(|id, _| known.contains_key(id) && !suspects.contains_key(id));
-        for start in self.partitions.values_mut() {
-            // Sequences restart in each generation.
-            start.applied_sequence = 0;
-        }
-        let data = Path::new(DATA_FOLDER);
-        let synced = self.disk.storage.sync_dir(data).await;
-        synced.map_err(RecoveryError::io("sync", data))?;
-        Ok(Outcome {
-            partitions: self.partitions,
-            suspects: self.suspects,
-            groups: self.groups,
-            bytes: self.bytes,
-        })
+        Ok(self.outcome)
     }
 
     /// Finishes partitions that share the syncs of their files.
@@ -589,53 +431,25 @@ impl<'a> Replay<'a> {
         let dirs = disk.storage.list_folders(dirs.collect()).await;
         let mut finished = stream::iter(partitions.into_iter().zip(dirs))
             .map(async |((id, partition), entries)| (id, partition.finish(disk, entries).await))
-            .buffered(CONCURRENCY);
+            .buffered((self.max_buffered_bytes / BYTES_PER_CONCURRENT_PARTITION).max(1));
         let mut unsynced = Unsynced::default();
         while let Some((id, finished)) = finished.next().await {
             match finished {
                 Ok((start, files)) => {
-                    self.partitions.insert(id, start);
+                    self.outcome.partitions.insert(id, start);
                     unsynced.extend(files);
                 }
                 Err(ReplayError::Suspect(reason)) => {
-                    self.suspects.insert(id, reason);
+                    self.outcome.suspects.insert(id, reason);
                 }
                 Err(ReplayError::Failed(error)) => return Err(error),
             }
-            if unsynced.bytes() > UNSYNCED_BYTES {
+            if unsynced.bytes() > self.max_buffered_bytes / UNSYNCED_DIVISOR {
                 std::mem::take(&mut unsynced).persist(disk.storage).await?;
             }
         }
         unsynced.persist(disk.storage).await?;
-        self.progress.advance(count);
+        self.plan.progress.advance(count);
         Ok(())
-    }
-}
-
-/// The size of the checkpointed partial last block.
-fn partial_bytes(start: &PartitionStart) -> usize {
-    usize::try_from(start.position % BLOCK as u64).expect("less than a block")
-}
-
-/// Returns what the segment has of the checkpointed partial last block.
-///
-/// # Errors
-/// The reason why the partition is suspect: the segment lacks data before that block, which has no
-/// backup, or it [cannot be read](super::unreadable).
-fn partial_block(path: &Path, start: &PartitionStart, read: PartRead) -> Result<Vec<u8>, String> {
-    let begun = partial_bytes(start);
-    let block = start.position - begun as u64;
-    match read {
-        Ok((_, length)) if length < block => Err(format!(
-            "{} holds {length} bytes and the checkpoint says {}",
-            path.display(),
-            start.position
-        )),
-        Ok((bytes, _)) => Ok(bytes),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => match block {
-            0 => Ok(Vec::new()),
-            _ => Err(format!("{} is missing", path.display())),
-        },
-        Err(error) => Err(unreadable_reason(path, &error)),
     }
 }

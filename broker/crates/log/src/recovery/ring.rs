@@ -11,8 +11,9 @@ use corelog_runtime::Storage;
 use super::last_run::LastShard;
 use crate::{Generation, RecoveryError, ShardFile};
 
-/// A grown ring is read in pieces, which overlap by the largest copy.
-const PIECE_BYTES: usize = MAX_RING_BYTES + MAX_RING_BYTES / 16;
+/// A ring is read in pieces, which overlap by the largest copy.
+const STEP_BYTES: usize = 16 << 20;
+const PIECE_BYTES: usize = STEP_BYTES + MAX_RING_BYTES / 16;
 
 pub(super) async fn read_ring(
     storage: &Storage,
@@ -23,7 +24,7 @@ pub(super) async fn read_ring(
     let is_current = |it: &GroupHeader| (it.shard, it.generation, it.salt) == expected;
     let mut ring = ScannedRing::default();
     for path in &shard.rings {
-        for position in (0..RING_GROWTH).map(|it| (it * MAX_RING_BYTES) as u64) {
+        for position in (0..(RING_GROWTH * MAX_RING_BYTES) as u64).step_by(STEP_BYTES) {
             // Through the page cache: a direct read would have to write the pages first.
             let piece = vec![(path.clone(), position, PIECE_BYTES)];
             let read = storage.read_parts(piece).await.remove(0);

@@ -16,9 +16,9 @@ use corelog_runtime::{Progress, Storage, is_full};
 use corelog_types::TopicPartition;
 
 use super::last_run::LastRun;
-use super::replay::{Outcome, Replay, ShardJournal};
-use super::segment_rewrite::Disk;
-use super::{KnownTopics, Suspect, scan};
+use super::plan::{Outcome, ReplayPlan};
+use super::scan::scan;
+use super::{KnownTopics, Replayers, Suspect};
 use crate::RecoveryError;
 
 /// The start of such a partition's reason. It is stored, and must not change.
@@ -61,6 +61,7 @@ impl Suspect {
 /// this startup has found unreadable must not name their journals yet.
 pub(super) async fn retry_unreadable(
     storage: &Storage,
+    replayers: &mut Replayers,
     topics: &KnownTopics,
     replicated: &BTreeSet<TopicPartition>,
     progress: &Progress,
@@ -74,7 +75,16 @@ pub(super) async fn retry_unreadable(
         }
     }
     for (dir, topics) in waiting {
-        match replay_set_aside(storage, &dir, topics.clone(), replicated, progress).await {
+        match replay_set_aside(
+            storage,
+            replayers,
+            &dir,
+            topics.clone(),
+            replicated,
+            progress,
+        )
+        .await
+        {
             Ok(replayed) => {
                 for (id, start) in replayed.partitions {
                     tracing::info!(partition = %id, "replayed the journals in {}", dir.display());
@@ -111,6 +121,7 @@ pub(super) fn lacks_space(error: &RecoveryError) -> bool {
 /// Replays the run in `dir` into the partitions of `topics`. The result has no other partitions.
 async fn replay_set_aside(
     storage: &Storage,
+    replayers: &mut Replayers,
     dir: &Path,
     mut topics: KnownTopics,
     replicated: &BTreeSet<TopicPartition>,
@@ -119,15 +130,14 @@ async fn replay_set_aside(
     // The machine may have rebooted since, so only what was fsynced is trusted.
     let distrusts_writes = true;
     let mut run = LastRun::load_set_aside(storage, dir).await?;
-    let journals = scan(storage, &topics, &run, distrusts_writes).await?;
+    let journals = scan(storage, replayers, &topics, &mut run, distrusts_writes).await?;
     let mut suspects = BTreeMap::new();
     for (id, name) in &topics.partitions {
         let path = Path::new(DATA_FOLDER).join(name);
         let exists = storage.exists(&path).await;
-        let knows = |it: &ShardJournal| it.touched.contains(id) || it.shard.overlay.contains(id);
         if !exists.map_err(RecoveryError::io("stat", &path))? {
             suspects.insert(*id, format!("{} is missing", path.display()));
-        } else if !journals.iter().any(knows) {
+        } else if !journals.iter().any(|it| it.owned.contains(id)) {
             suspects.insert(*id, "a journal with its records is missing".to_owned());
         }
     }
@@ -135,14 +145,16 @@ async fn replay_set_aside(
     for (_, start) in (run.partitions.iter_mut()).filter(|(id, _)| replicated.contains(id)) {
         start.redundancy = Redundancy::Replicated;
     }
-    let disk = Disk::new(storage, distrusts_writes);
-    let mut replay = Replay::new(disk, &topics, run.partitions, suspects, progress);
+    let plan = ReplayPlan::new(
+        &topics,
+        run.partitions,
+        suspects,
+        distrusts_writes,
+        progress,
+    );
     let backup = dir.join(partial_blocks::path().file_name().unwrap_or_default());
-    replay
-        .back_up_partial_blocks(&journals, run.generation, &backup)
-        .await?;
-    replay.apply_journals(journals).await?;
-    let mut outcome = replay.finish().await?;
+    let replayed = plan.run(storage, replayers, journals, run.generation, &backup);
+    let mut outcome = replayed.await?;
     if run.is_all_committed {
         for start in outcome.partitions.values_mut() {
             start.high_watermark = start.next_offset;

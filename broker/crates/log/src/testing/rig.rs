@@ -1,19 +1,21 @@
-//! One shard's logs on the disk of a simulator.
+//! The logs of one shard, or of several, on the disk of a simulator.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{
     Compression, Durability, LeaderEpoch, PartitionIndex, ShardId, Timestamp, TopicId,
 };
-use corelog_runtime::{BufferPool, Simulator, Storage};
+use corelog_runtime::{BufferPool, Simulator, Storage, spawn};
 use corelog_types::TopicPartition;
 
 use crate::{
     JournalOptions, KnownTopics, LogConfig, LogError, LogOptions, PartitionLog, Recovered,
-    RecoveryError, ShardLog, recover,
+    RecoveryError, RecoveryRules, Replayers, ShardLog, recover_with_rules, sync_data_directory,
 };
 
 pub const EPOCH: LeaderEpoch = LeaderEpoch::new(1);
@@ -57,14 +59,57 @@ pub async fn synced(log: &PartitionLog) {
     }
 }
 
-/// A started shard.
+/// Started shards, which have the partitions in turn.
 pub struct Rig {
+    /// The first.
     pub shard: ShardLog,
+    other_shards: Vec<ShardLog>,
     /// The open logs, by partition index.
     pub logs: BTreeMap<usize, Rc<PartitionLog>>,
     /// The suspect partitions, with the reason.
     pub(crate) suspects: BTreeMap<usize, String>,
     pub recovered: Recovered,
+}
+
+impl Rig {
+    pub fn shards(&self) -> impl Iterator<Item = &ShardLog> {
+        [&self.shard].into_iter().chain(&self.other_shards)
+    }
+
+    /// Shuts all shards down cleanly.
+    pub async fn close(&self) {
+        for shard in self.shards() {
+            shard.close().await.unwrap();
+        }
+    }
+}
+
+/// Like [`crate::recover`], with a task for each further shard.
+pub(crate) async fn recover_on(
+    shards: u16,
+    storage: &Storage,
+    topics: &KnownTopics,
+) -> Result<Recovered, RecoveryError> {
+    let synced = sync_data_directory(storage).await;
+    synced.map_err(RecoveryError::io("sync", Path::new(".")))?;
+    let (replayers, others) = Replayers::new(shards, MEMORY);
+    let _serving = Vec::from_iter(
+        others
+            .into_iter()
+            .map(|it| spawn(it.serve(storage.clone()))),
+    );
+    let (replicated, progress) = Default::default();
+    let rules = RecoveryRules::ALONE;
+    recover_with_rules(
+        storage,
+        replayers,
+        topics,
+        &replicated,
+        &|_| None,
+        &progress,
+        rules,
+    )
+    .await
 }
 
 pub(crate) fn known(partitions: i32) -> KnownTopics {
@@ -98,26 +143,42 @@ pub async fn start_any(simulated: Storage, options: LogOptions, configs: &[LogCo
     start_any_with_pool(simulated, options, configs, BufferPool::new(MEMORY)).await
 }
 
+/// Like [`start_any`], with this many shards.
+pub async fn start_shards(
+    shards: u16,
+    simulated: Storage,
+    options: LogOptions,
+    configs: &[LogConfig],
+) -> Rig {
+    let started = start_if_recovered(simulated, options, configs, pools(shards)).await;
+    started.unwrap()
+}
+
+/// The default memory of each shard.
+pub(crate) fn pools(shards: u16) -> Vec<BufferPool> {
+    (0..shards).map(|_| BufferPool::new(MEMORY)).collect()
+}
+
 async fn start_any_with_pool(
     simulated: Storage,
     options: LogOptions,
     configs: &[LogConfig],
     pool: BufferPool,
 ) -> Rig {
-    let started = start_if_recovered(simulated, options, configs, pool).await;
+    let started = start_if_recovered(simulated, options, configs, vec![pool]).await;
     started.unwrap()
 }
 
-/// Like [`start_any`], but recovery may fail.
+/// Like [`start_any`], with a shard for each of `pools`. Recovery may fail.
 pub(crate) async fn start_if_recovered(
     simulated: Storage,
     options: LogOptions,
     configs: &[LogConfig],
-    pool: BufferPool,
+    pools: Vec<BufferPool>,
 ) -> Result<Rig, RecoveryError> {
     let topics = known(i32::try_from(configs.len()).unwrap());
-    let recovered = recover(&simulated, &topics).await?;
-    open_recovered(simulated, options, configs, pool, recovered).await
+    let recovered = recover_on(u16::try_from(pools.len()).unwrap(), &simulated, &topics).await?;
+    open_recovered(simulated, options, configs, pools, recovered).await
 }
 
 /// Like [`start`], for partitions that have replicas on other brokers.
@@ -129,17 +190,18 @@ pub(crate) async fn start_replicated(
 ) -> Rig {
     let topics = known(i32::try_from(configs.len()).unwrap());
     let replicated = topics.partitions.keys().copied().collect();
-    let (progress, rules) = (Default::default(), crate::RecoveryRules::ALONE);
-    let recovered = crate::recover_with_rules(
+    let (progress, rules) = (Default::default(), RecoveryRules::ALONE);
+    let recovered = recover_with_rules(
         &simulated,
+        Replayers::default(),
         &topics,
         &replicated,
         &|_| None,
         &progress,
         rules,
     );
-    let (recovered, pool) = (recovered.await.unwrap(), BufferPool::new(MEMORY));
-    let rig = open_recovered(simulated, options, configs, pool, recovered);
+    let recovered = recovered.await.unwrap();
+    let rig = open_recovered(simulated, options, configs, pools(1), recovered);
     let rig = rig.await.unwrap();
     assert_eq!(rig.suspects, BTreeMap::new(), "nothing is suspect");
     rig
@@ -149,36 +211,41 @@ async fn open_recovered(
     simulated: Storage,
     options: LogOptions,
     configs: &[LogConfig],
-    pool: BufferPool,
+    pools: Vec<BufferPool>,
     recovered: Recovered,
 ) -> Result<Rig, RecoveryError> {
-    let opened = try_open_recovered(simulated, options, configs, pool, recovered);
+    let opened = try_open_recovered(simulated, options, configs, pools, recovered);
     let (rig, errors) = opened.await.unwrap();
     assert!(errors.is_empty(), "partitions cannot be opened: {errors:?}");
     Ok(rig)
 }
 
-/// Starts the shard and opens what it can, as a broker does. Also returns the errors of the
+/// Starts the shards and opens what it can, as a broker does. Also returns the errors of the
 /// partitions that are neither open nor suspect.
 pub(crate) async fn try_open_recovered(
     simulated: Storage,
     options: LogOptions,
     configs: &[LogConfig],
-    pool: BufferPool,
+    pools: Vec<BufferPool>,
     recovered: Recovered,
 ) -> Result<(Rig, BTreeMap<usize, LogError>), LogError> {
     let topics = known(i32::try_from(configs.len()).unwrap());
-    let shard = ShardLog::start_alone(
-        simulated,
-        pool,
-        options,
-        ShardId::new(0),
-        recovered.generation,
-    )
-    .await?;
-    shard.keep_manifests();
-    shard.use_cache_ring();
-    shard.let_cache_ring_grow();
+    let (mut shards, directories) = (Vec::new(), Arc::default());
+    for (pool, id) in pools.into_iter().zip(0..) {
+        let shard = ShardLog::start_sharing(
+            simulated.clone(),
+            pool,
+            options.clone(),
+            ShardId::new(id),
+            recovered.generation,
+            Arc::clone(&directories),
+        )
+        .await?;
+        shard.keep_manifests();
+        shard.use_cache_ring();
+        shard.let_cache_ring_grow();
+        shards.push(shard);
+    }
     let mut logs = BTreeMap::new();
     let mut suspects = BTreeMap::new();
     let mut errors = BTreeMap::new();
@@ -191,6 +258,7 @@ pub(crate) async fn try_open_recovered(
         }
         let start = recovered.partitions.get(&id).cloned();
         let dir = &topics.partitions[&id];
+        let shard = &shards[index % shards.len()];
         match shard.load_log(id, dir, config.clone(), start).await {
             Ok(log) => {
                 logs.insert(index, log);
@@ -204,7 +272,8 @@ pub(crate) async fn try_open_recovered(
         }
     }
     let rig = Rig {
-        shard,
+        shard: shards.remove(0),
+        other_shards: shards,
         logs,
         suspects,
         recovered,

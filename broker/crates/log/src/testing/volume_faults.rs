@@ -14,17 +14,16 @@ use std::time::Duration;
 use corelog_protocol::Offset;
 use corelog_runtime::sim::{CopyTool, DirectorySnapshot, Operation, ReadFault};
 use corelog_runtime::testing::seeds;
-use corelog_runtime::{BufferPool, SimulatedDisk, Simulator, Storage, sleep, timeout};
+use corelog_runtime::{SimulatedDisk, Simulator, Storage, sleep, timeout};
 use futures_util::future::join;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::model::{Fault, Model};
-use super::rig::{MEMORY, Rig, known, try_open_recovered};
+use super::rig::{Rig, known, pools, recover_on, try_open_recovered};
 use super::workload::{
     Plan, Stop, append_durably, check_all, check_served, new_models, pick, plan, run_load,
 };
-use crate::recover;
 
 /// Few starts take more steps.
 const STEPS_OF_A_START: u64 = 500;
@@ -178,16 +177,17 @@ impl Scenario {
 
     /// Runs recovery, and opens the partitions that can be opened.
     async fn start(&mut self) -> Result<Rig, String> {
+        self.plan.draw_shards(&mut self.random);
         let storage = Storage::simulated(self.disk.clone());
         let (options, configs) = (self.plan.options.clone(), &self.plan.configs);
         let topics = known(i32::try_from(configs.len()).unwrap());
-        let recovered = recover(&storage, &topics).await;
+        let recovered = recover_on(self.plan.shards, &storage, &topics).await;
         let recovered = recovered.map_err(|error| error.to_string())?;
         let opened = try_open_recovered(
             storage,
             options,
             configs,
-            BufferPool::new(MEMORY),
+            pools(self.plan.shards),
             recovered,
         );
         let (mut rig, errors) = opened.await.map_err(|error| error.to_string())?;
@@ -231,7 +231,7 @@ impl Scenario {
         sleep(SLOWEST_READ).await;
         match started {
             Err(error) => self.note(format!("the start fails: {error}")),
-            Ok(rig) if rig.logs.is_empty() || rig.shard.failure().is_some() => {}
+            Ok(rig) if rig.logs.is_empty() || rig.shards().any(|it| it.failure().is_some()) => {}
             Ok(rig) => {
                 check_served(&rig, &self.models, "after read errors").await?;
                 if self.random.random() {
@@ -310,9 +310,11 @@ impl Scenario {
                 })?;
             }
         }
-        let end_of = |id| Some(rig.shard.open_log(id)?.log_end_offset());
-        if let Err(error) = rig.shard.compact_next(end_of).await {
-            self.note(format!("a compaction fails: {error}"));
+        for shard in rig.shards() {
+            let end_of = |id| Some(shard.open_log(id)?.log_end_offset());
+            if let Err(error) = shard.compact_next(end_of).await {
+                self.note(format!("a compaction fails: {error}"));
+            }
         }
         Ok(())
     }
@@ -325,7 +327,7 @@ impl Scenario {
         let load = async {
             if shuts_down {
                 append_durably(rig, &self.models, &mut StdRng::seed_from_u64(seed), 8).await;
-                rig.shard.close().await.unwrap();
+                rig.close().await;
                 self.note("appends, and a clean shutdown");
                 return Ok(());
             }

@@ -11,14 +11,16 @@ use corelog_log_core::segments::base_offset_of;
 use corelog_log_core::segments::checksums::{Checksums, EXTENSION};
 use corelog_protocol::record::{BatchView, split_batches};
 use corelog_protocol::{Durability, Offset};
-use corelog_runtime::{BufferPool, SimulatedDisk, Storage, is_full, sleep, spawn};
+use corelog_runtime::{SimulatedDisk, Storage, is_full, sleep, spawn};
 use futures_util::future::select_all;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::model::{Fault, Model};
-use super::rig::{EPOCH, MEMORY, Rig, keyed_batch, small_options, start_if_recovered, synced};
-use crate::{AppendError, CompactionConfig, LogConfig, LogOptions, PartitionLog, RecoveryError};
+use super::rig::{EPOCH, Rig, keyed_batch, pools, small_options, start_if_recovered, synced};
+use crate::{
+    AppendError, CompactionConfig, LogConfig, LogOptions, PartitionLog, RecoveryError, ShardLog,
+};
 
 /// How the machine stops at the end of a round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,6 +45,8 @@ pub struct Plan {
     pub configs: Vec<LogConfig>,
     pub options: LogOptions,
     pub rounds: usize,
+    /// The shards of the next start.
+    pub shards: u16,
     /// Chance, in percent, that an append is large enough to bypass the journal.
     pub large_percent: u32,
     /// Chance, in percent, that a segment is closed, the log start moved or the end truncated
@@ -50,6 +54,13 @@ pub struct Plan {
     pub(crate) rearranging_percent: u32,
     /// The disk to fill intermittently, if any. It may be full when the machine stops.
     pub(crate) filled: Option<SimulatedDisk>,
+}
+
+impl Plan {
+    /// Lets the next start have another number of shards, or the same.
+    pub fn draw_shards(&mut self, random: &mut StdRng) {
+        self.shards = *pick(random, &[1, 2, 2, 3]);
+    }
 }
 
 pub fn new_models(plan: &Plan) -> Vec<Rc<RefCell<Model>>> {
@@ -75,6 +86,7 @@ pub fn plan(random: &mut StdRng, stop: Stop) -> Plan {
         rounds: random.random_range(1..5),
         large_percent: random.random_range(0..25),
         rearranging_percent: *pick(random, &[0, 5, 30]),
+        shards: 1,
         filled: None,
     }
 }
@@ -120,8 +132,8 @@ pub(crate) async fn start_checked(
 /// space is now taken; freeing space must then restore everything.
 async fn start_planned(disk: &Storage, plan: &Plan) -> Rig {
     let start = || {
-        let pool = BufferPool::new(MEMORY);
-        start_if_recovered(disk.clone(), plan.options.clone(), &plan.configs, pool)
+        let pools = pools(plan.shards);
+        start_if_recovered(disk.clone(), plan.options.clone(), &plan.configs, pools)
     };
     match (start().await, &plan.filled) {
         (Err(RecoveryError::Io { path, source, .. }), Some(sim_disk))
@@ -251,7 +263,9 @@ pub(super) async fn run_load(
             level,
         )));
     }
-    appenders.push(spawn(compact_for_ever(rig, plan.stop.survived_by())));
+    for shard in rig.shards().cloned() {
+        appenders.push(spawn(compact_for_ever(shard, plan.stop.survived_by())));
+    }
     if let Some(disk) = &plan.filled {
         appenders.push(spawn(fill_for_ever(disk.clone(), seed)));
     }
@@ -299,18 +313,11 @@ async fn append_for_ever(
 }
 
 /// Compacts continuously, below the offset that has reached `level`.
-fn compact_for_ever(rig: &Rig, level: Durability) -> impl Future<Output = ()> + use<> {
-    let shard = rig.shard.clone();
-    let logs: Vec<_> = rig.logs.values().cloned().collect();
-    async move {
-        loop {
-            let readable = |id| {
-                let log = logs.iter().find(|log| log.id() == id)?;
-                Some(log.end_offset_at(level))
-            };
-            shard.compact_next(readable).await.unwrap();
-            sleep(Duration::from_millis(3)).await;
-        }
+async fn compact_for_ever(shard: ShardLog, level: Durability) {
+    loop {
+        let readable = |id| Some(shard.open_log(id)?.end_offset_at(level));
+        shard.compact_next(readable).await.unwrap();
+        sleep(Duration::from_millis(3)).await;
     }
 }
 

@@ -42,6 +42,7 @@ async fn recover_without_it(disk: &Storage, absence: fn() -> AbsenceReason) -> R
     let absence = |_| Some(absence());
     let recovered = recover_with_rules(
         disk,
+        Default::default(),
         &topics,
         &Default::default(),
         &absence,

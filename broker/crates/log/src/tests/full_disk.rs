@@ -183,7 +183,7 @@ fn delete_on_a_full_disk(seed: u64) -> Result<(), String> {
     simulator.run(async {
         // It starts, and serves what there is.
         let pool = BufferPool::new(MEMORY);
-        let started = start_if_recovered(disk.clone(), small_options(), &configs, pool).await;
+        let started = start_if_recovered(disk.clone(), small_options(), &configs, vec![pool]).await;
         let rig = started.map_err(|error| error.to_string())?;
         assert_eq!(rig.suspects, BTreeMap::new());
         delete_and_append(&rig, &models, &mut random).await

@@ -252,7 +252,15 @@ fn recover_in_cluster(simulator: &mut Simulator) -> Recovered {
     };
     let (topics, progress) = (known(1), Progress::default());
     let replicated = topics.partitions.keys().copied().collect();
-    let recovered = recover_with_rules(&disk, &topics, &replicated, &|_| None, &progress, rules);
+    let recovered = recover_with_rules(
+        &disk,
+        Default::default(),
+        &topics,
+        &replicated,
+        &|_| None,
+        &progress,
+        rules,
+    );
     simulator.run(recovered).unwrap()
 }
 

@@ -13,6 +13,7 @@ use corelog_config::{BrokerConfig, MemoryAccount};
 use corelog_controller::LocalNode;
 use corelog_listener::AuditFile;
 use corelog_listener::kafka::Nodes;
+use corelog_log::Replayers;
 use corelog_metadata::{
     BrokerDefaults, BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, MetadataImage,
     topic_defaults_of,
@@ -117,6 +118,8 @@ impl NodeParts {
         let (serve, may_serve) = remote::channel();
         let (others, recovery_receivers): (Vec<_>, Vec<_>) =
             (1..shards).map(|_| remote::channel()).unzip();
+        let (replayers, other_replayers) =
+            Replayers::new(shards, config.shard_memory_bytes.as_usize());
 
         let mut sockets = Vec::from_iter(self.sockets.peer);
         let mut roles = Vec::new();
@@ -125,6 +128,7 @@ impl NodeParts {
             _ => roles.push(StartupRole::First(Box::new(FirstShard {
                 known,
                 deletions_finished: deletions_sender,
+                replayers,
                 others,
                 peer_acceptor: peer_acceptor.clone(),
                 native: self.sockets.native,
@@ -132,7 +136,8 @@ impl NodeParts {
                 serve: may_serve,
             }))),
         }
-        roles.extend(recovery_receivers.into_iter().map(StartupRole::Other));
+        let other_roles = other_replayers.into_iter().zip(recovery_receivers);
+        roles.extend(other_roles.map(|(replayer, found)| StartupRole::Other(replayer, found)));
         let kafka_nodes = Arc::new(Nodes::new(config.broker_id, registration.kafka.clone()));
         assert_eq!(ports.len(), usize::from(shards), "one mesh port per shard");
         assert_eq!(roles.len(), usize::from(shards), "one role per shard");

@@ -1,4 +1,4 @@
-//! A shard thread's startup and shutdown. Shard 0 also runs recovery and accepts connections.
+//! A shard thread's startup and shutdown. Shard 0 also leads recovery and accepts connections.
 
 use std::io;
 use std::path::PathBuf;
@@ -19,7 +19,7 @@ use corelog_listener::{
 use corelog_log::directories::Directories;
 use corelog_log::{
     CompactionOptions, DiskOptions, DiskScheduler, JournalOptions, LogError, LogOptions, Recovered,
-    RecoveryError, ShardLog,
+    RecoveryError, Replayer, Replayers, ShardLog,
 };
 use corelog_metadata::{BrokerDefaults, Incarnation, MetadataImage};
 use corelog_node::{StartupMetadata, known_topics};
@@ -86,7 +86,7 @@ const LONG_RECOVERY: Duration = Duration::from_secs(10);
 
 pub(super) enum StartupRole {
     First(Box<FirstShard>),
-    Other(remote::ReplyReceiver<Arc<RecoveryOutput>>),
+    Other(Replayer, remote::ReplyReceiver<Arc<RecoveryOutput>>),
 }
 
 /// Inputs for shard 0's extra work: recovery and accepting connections.
@@ -97,6 +97,7 @@ pub(super) struct FirstShard {
     /// kept until the next startup, because this run's journal files hold their entries until
     /// overwritten.
     pub(super) deletions_finished: remote::ReplySender<Option<i64>>,
+    pub(super) replayers: Replayers,
     pub(super) others: Vec<remote::ReplySender<Arc<RecoveryOutput>>>,
     pub(super) peer_acceptor: PeerAcceptor,
     pub(super) native: Vec<ListeningSocket>,
@@ -207,7 +208,8 @@ async fn run_unboxed(
                 saving_limits = Some(spawn(disk_limits::save_changes(storage.clone(), scheduler)));
                 (found, Some(first))
             }
-            StartupRole::Other(found) => {
+            StartupRole::Other(replayer, found) => {
+                replayer.serve(storage.clone()).await;
                 let found = found.await.map_err(|_| ShardError::FirstShardFailed)?;
                 (found, None)
             }
@@ -383,8 +385,8 @@ struct PendingListeners {
     serve: remote::ReplyReceiver<()>,
 }
 
-/// Starts accepting peers, waits for the metadata, replays the journals, and passes the result to
-/// the other shards.
+/// Starts accepting peers, waits for the metadata, replays the journals with the other shards, and
+/// passes them the result.
 async fn start_first_shard(
     storage: &Storage,
     config: &BrokerConfig,
@@ -407,7 +409,7 @@ async fn start_first_shard(
     directories.deleted.load(storage).await;
     let began = now();
     let recovered = known
-        .replay_journals(storage, &topics, config, progress)
+        .replay_journals(storage, first.replayers, &topics, config, progress)
         .await?;
     tracing::info!("recovered: {}", recovered.report);
     let took = now() - began;
