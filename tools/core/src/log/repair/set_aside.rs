@@ -5,9 +5,11 @@
 //! checkpoint.
 
 use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use corelog_collections::DynSort;
 use corelog_log::ShardFile;
 use corelog_log::inspect::{
     BLOCK, Checkpoint, GROUP_HEADER_BYTES, JournalEntry, JournalGroup, PartitionPlace,
@@ -43,6 +45,8 @@ pub(crate) struct SetAside {
 struct Journal {
     /// Every group up to this one is known to have been written.
     written: u64,
+    /// The partition in the shard's checkpoint.
+    place: Option<PartitionPlace>,
     /// Whether each group is intact, and its usable entries.
     groups: BTreeMap<u64, (bool, Vec<Entry>)>,
     /// The ring's entries, by the sequence of their copy.
@@ -76,11 +80,33 @@ impl SetAside {
             let place = checkpoint.partitions.remove(&id);
             if let Some((shard, _)) = ShardFile::of(path) {
                 let written = checkpoint.flushed_sequence.max(checkpoint.covered_sequence);
-                journals.entry(shard.get()).or_default().written = written;
-                found.place = place.or(found.place);
+                let journal = journals.entry(shard.get()).or_default();
+                (journal.written, journal.place) = (written, place);
             } else {
-                found.place = found.place.or(place);
+                found.place = place;
             }
+        }
+        let applied_at_start = found.place.as_ref().map_or(0, |it| it.applied_sequence);
+        for path in &files {
+            if let Some((shard, file @ ShardFile::Journal(_))) = ShardFile::of(path) {
+                let journal = journals.entry(shard.get()).or_default();
+                let applied =
+                    (journal.place.as_ref()).map_or(applied_at_start, |it| it.applied_sequence);
+                match file {
+                    ShardFile::CACHE_RING => journal.add_copies(&read(path)?, run, id, applied),
+                    _ => journal.add_groups(&read(path)?, run, id),
+                }
+            }
+        }
+        let mut journals = Vec::from_iter(journals.into_values());
+        match journals.iter().filter_map(Journal::rank).max() {
+            Some(highest) => {
+                journals.retain(|it| it.rank() == Some(highest));
+                journals.truncate(1);
+                found.place.clone_from(&journals[0].place);
+            }
+            // It may have moved between shards, whose entries then continue each other.
+            None => journals.dyn_sort_by_key(|it| it.entries_after(0).next().map(start_of)),
         }
         found.log_start = found.place.as_ref().map_or(Offset::ZERO, |it| it.log_start);
         for path in with_extension(&files, "blocks") {
@@ -89,17 +115,7 @@ impl SetAside {
             }
         }
         let applied = found.place.as_ref().map_or(0, |it| it.applied_sequence);
-        for path in &files {
-            if let Some((shard, file @ ShardFile::Journal(_))) = ShardFile::of(path) {
-                let journal = journals.entry(shard.get()).or_default();
-                match file {
-                    ShardFile::CACHE_RING => journal.add_copies(&read(path)?, run, id, applied),
-                    _ => journal.add_groups(&read(path)?, run, id),
-                }
-            }
-        }
-        // A partition stays on one shard for a whole run.
-        for journal in journals.into_values() {
+        for journal in journals {
             found.add(journal, applied);
         }
         Ok(found)
@@ -160,6 +176,19 @@ impl SetAside {
 }
 
 impl Journal {
+    /// As in recovery, the partition belongs to the shard for which this is highest.
+    fn rank(&self) -> Option<(Offset, bool, Offset)> {
+        let place = self.place.as_ref()?;
+        let goes_on = self.entries_after(place.applied_sequence).next().is_some();
+        Some((place.next_offset, goes_on, place.log_start))
+    }
+
+    fn entries_after(&self, applied: u64) -> impl Iterator<Item = &JournalEntry> {
+        let groups = self.groups.range((Excluded(applied), Unbounded));
+        let groups = groups.flat_map(|(_, (_, entries))| entries);
+        groups.chain(self.copies.values().flatten()).map(|it| &it.0)
+    }
+
     fn add_groups(&mut self, file: &[u8], run: (u64, u64), id: TopicPartition) {
         for at in (0..file.len()).step_by(BLOCK) {
             let group = JournalGroup::decode(&file[at..]);

@@ -1,6 +1,7 @@
 //! Verifies checkpoints, the backups of segments' partial last blocks, and the write-ahead
 //! journals.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
@@ -37,8 +38,9 @@ pub(crate) struct JournalState {
     manifests: BTreeMap<TopicPartition, SegmentManifest>,
     /// Updates from journal groups that no checkpoint covers.
     updates: BTreeMap<TopicPartition, JournalUpdates>,
-    /// The partitions that the shards' checkpoints name.
-    overlaid: BTreeSet<TopicPartition>,
+    /// The partitions that the shards' checkpoints name. Each has the shards that name its highest
+    /// end, with their applied sequences: two, if a crash has interrupted its move between them.
+    overlaid: BTreeMap<TopicPartition, BTreeMap<u16, u64>>,
     /// The partitions in any journal group, checkpointed or not.
     touched: BTreeSet<TopicPartition>,
     /// The partitions whose partial block has a copy in a journal or a saved-blocks file.
@@ -202,7 +204,7 @@ pub(super) fn check(
     if let Some(start) = &mut found.start {
         start
             .suspects
-            .retain(|it| !found.overlaid.contains(&it.topic_partition));
+            .retain(|it| !found.overlaid.contains_key(&it.topic_partition));
     }
     found
 }
@@ -274,7 +276,7 @@ impl JournalState {
         let may_lag = self.shards.values().any(|it| it.has_checkpoint)
             || self.shards.values().all(|it| it.files.is_empty());
         !is_suspect
-            && !self.overlaid.contains(&id)
+            && !self.overlaid.contains_key(&id)
             && !self.touched.contains(&id)
             && (may_lag || !self.places.contains_key(&id))
     }
@@ -319,18 +321,29 @@ impl JournalState {
     }
 
     fn overlay(&mut self, shard: u16, path: &Path) -> Result<(), String> {
-        let (overlay, manifests) =
+        let (overlay, mut manifests) =
             read_checkpoint(path).map_err(|problem| format!("the checkpoint is {problem}"))?;
         if self.is_current(overlay.generation, overlay.salt) {
             let known = self.shards.entry(shard).or_default();
             known.has_checkpoint = true;
             known.covered = overlay.covered_sequence;
             known.flushed = known.flushed.max(overlay.flushed_sequence);
-            self.overlaid.extend(overlay.partitions.keys());
-            self.manifests
-                .retain(|id, _| !overlay.partitions.contains_key(id));
-            self.manifests.extend(manifests);
-            self.places.extend(overlay.partitions);
+            for (id, place) in overlay.partitions {
+                let owners = self.overlaid.entry(id).or_default();
+                let other = self.places.get(&id).filter(|_| !owners.is_empty());
+                let other = other.map(|it| (it.next_offset, it.log_start));
+                match other.map(|(end, _)| end.cmp(&place.next_offset)) {
+                    Some(Ordering::Greater) => continue,
+                    Some(Ordering::Less) => owners.clear(),
+                    _ => {}
+                }
+                owners.insert(shard, place.applied_sequence);
+                if other < Some((place.next_offset, place.log_start)) {
+                    self.manifests.remove(&id);
+                    self.manifests.extend(manifests.remove_entry(&id));
+                    self.places.insert(id, place);
+                }
+            }
         }
         Ok(())
     }
@@ -354,9 +367,8 @@ impl JournalState {
             let covered = self.shards.get(&copy.shard()).map_or(0, |it| it.covered);
             for (entry, first_group) in copy.copied_entries(body) {
                 let id = entry.topic_partition;
-                let is_covered = match self.places.get(&id).filter(|_| self.overlaid.contains(&id))
-                {
-                    Some(place) => first_group <= place.applied_sequence,
+                let is_covered = match self.overlaid.get(&id) {
+                    Some(owners) => (owners.get(&copy.shard())).is_none_or(|it| first_group <= *it),
                     // A later checkpoint would name the partition unless it was deleted.
                     None => copy.written_sequence() < covered,
                 };
@@ -436,18 +448,19 @@ impl JournalState {
             if entry.position.is_multiple_of(BLOCK as u64) {
                 self.record_saved(id, bytes);
             }
-            if is_covered {
+            let applied = match self.overlaid.get(&id) {
+                Some(owners) => owners.get(&group.shard()).copied(),
+                None => Some(self.places.get(&id).map_or(0, |it| it.applied_sequence)),
+            };
+            // Without it, the partition has moved to another shard.
+            let Some(applied) = applied.filter(|_| !is_covered) else {
                 continue;
-            }
+            };
             let update = self.updates.entry(id).or_insert(JournalUpdates::NONE);
             update.log_start = update.log_start.max(entry.log_start);
             // A partition's checkpoint may be ahead of its shard's after it was truncated or left
             // the shard.
-            let is_applied = self
-                .places
-                .get(&id)
-                .is_some_and(|it| group.sequence() <= it.applied_sequence);
-            if matches!(entry.kind, "append" | "extent") && !is_applied {
+            if matches!(entry.kind, "append" | "extent") && group.sequence() > applied {
                 update.next_offset = update.next_offset.max(entry.next_offset);
             }
             update.is_deleted |= entry.kind == "delete";
