@@ -42,3 +42,22 @@ fn the_memory_account_is_summed_and_a_setting_that_exceeds_it_is_named() {
         assert_eq!(is_named, exceeds, "{report}");
     }
 }
+
+#[test]
+fn the_cores_of_the_shards_are_printed() {
+    let dir = tempfile::tempdir().unwrap();
+    let report = |cores: &str| -> serde_json::Value {
+        let mut command = corelog(&["doctor", "--format", "json"]);
+        command.current_dir(&dir).env("CORELOG_CORES", cores);
+        serde_json::from_slice(&command.output().unwrap().stdout).unwrap()
+    };
+    let absent = report("100000,")["findings"].to_string();
+    let (_, allowed) = absent.split_once("but this process may use only ").unwrap();
+    let cpu: u64 = allowed.split([',', '.']).next().unwrap().parse().unwrap();
+    let twice = report(&format!("{cpu},{cpu}"));
+    assert_eq!(twice["pinned_cpus"], serde_json::json!([cpu, cpu]));
+    assert!(
+        twice["findings"].to_string().contains("runs 2 shards"),
+        "{twice}"
+    );
+}

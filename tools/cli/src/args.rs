@@ -334,7 +334,7 @@ pub(crate) struct DoctorArguments {
     /// The broker's data directory. If it does not exist, its nearest existing parent is checked.
     #[arg(long, default_value = ".", value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
-    /// The broker's configuration file, for `io.engine` and the memory. CORELOG_ variables override it.
+    /// The broker's configuration file, for `io.engine`, the cores and the memory. CORELOG_ variables override it.
     #[arg(long, env = "CORELOG_CONFIG", value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
 }

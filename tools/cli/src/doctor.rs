@@ -5,8 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context;
-use corelog_config::{BrokerConfig, ConfigLayers, Cores, IoEngineChoice, MemoryAccount};
-use corelog_runtime::{IoEngine, ResourceLimits, Severity, available_cpus, probe_machine_for};
+use corelog_config::{BrokerConfig, ConfigLayers, IoEngineChoice, MemoryAccount};
+use corelog_datadir::core_choice::CoreChoice;
+use corelog_datadir::data_dir::defaults_to_physical_cores;
+use corelog_runtime::{
+    IoEngine, ResourceLimits, Severity, Topology, available_cpus, probe_machine_for,
+};
 use serde::Serialize;
 
 use crate::args::{DoctorArguments, Format};
@@ -18,6 +22,9 @@ struct Report {
     can_run: bool,
     findings: Vec<Finding>,
     memory: Memory,
+    shards: usize,
+    /// In the order of the shards. Empty if they are not pinned.
+    pinned_cpus: Vec<usize>,
 }
 
 #[derive(Serialize)]
@@ -50,12 +57,21 @@ pub(crate) fn run(arguments: &DoctorArguments, format: Format) -> anyhow::Result
         ));
         BrokerConfig::default()
     });
-    let account = memory_account(&config);
+    let limits = ResourceLimits::read();
+    let cores = choose_cores(arguments, &config, limits, &mut machine.findings)?;
+    let account = MemoryAccount::new(&config, limits.memory, cores.max_shards());
+    let shards = account.shards();
+    machine.findings.push(finding(
+        Severity::Info,
+        (cores.describe(shards), String::new()),
+    ));
     machine.findings.extend(memory_findings(&account, &config));
     let can_run = machine.blockers().next().is_none();
     let report = Report {
         data_dir,
         can_run,
+        shards,
+        pinned_cpus: cores.pinned(shards).unwrap_or_default().to_vec(),
         memory: Memory {
             limit_bytes: account.limit(),
             total_bytes: account.total(),
@@ -130,15 +146,41 @@ fn settings(file: Option<&Path>) -> anyhow::Result<BrokerConfig> {
     Ok(layers.build()?)
 }
 
-fn memory_account(config: &BrokerConfig) -> MemoryAccount {
-    let (limits, cpus) = (ResourceLimits::read(), available_cpus());
-    let cores = config.cores.choose(&cpus).unwrap_or(cpus).len();
-    let quota = limits.cpus.filter(|_| config.cores == Cores::All);
-    MemoryAccount::new(
-        config,
-        limits.memory,
-        cores.min(quota.unwrap_or(cores)).max(1),
-    )
+/// What it cannot find out becomes a warning, since the broker may run as another user and on other
+/// CPUs than this command.
+fn choose_cores(
+    arguments: &DoctorArguments,
+    config: &BrokerConfig,
+    limits: ResourceLimits,
+    findings: &mut Vec<corelog_runtime::Finding>,
+) -> anyhow::Result<CoreChoice> {
+    let mut warn =
+        |what, mend: &str| findings.push(finding(Severity::Warning, (what, mend.to_owned())));
+    let dir = match arguments.data_dir == Path::new(".") && config.is_chosen("data.dir") {
+        true => &config.data_dir,
+        false => &arguments.data_dir,
+    };
+    let is_physical = defaults_to_physical_cores(dir).unwrap_or_else(|error| {
+        let what = format!("The choice of cores assumes a new data directory: {error}.");
+        warn(what, "Run this command as the broker's user.");
+        true
+    });
+    let topology = Topology::read(&available_cpus());
+    let choose =
+        |config: &BrokerConfig| CoreChoice::new(config, &topology, limits.cpus, is_physical);
+    Ok(choose(config).or_else(|error| {
+        let what = format!("On these CPUs a broker does not start: {error}.");
+        warn(what, "Change `cores`. The next lines assume its default.");
+        choose(&BrokerConfig::default())
+    })?)
+}
+
+fn finding(severity: Severity, (what, mend): (String, String)) -> corelog_runtime::Finding {
+    corelog_runtime::Finding {
+        severity,
+        what,
+        mend,
+    }
 }
 
 /// None is a blocker: the broker may get other flags, or run under another limit than this command.
@@ -146,11 +188,6 @@ fn memory_findings(
     account: &MemoryAccount,
     config: &BrokerConfig,
 ) -> Vec<corelog_runtime::Finding> {
-    let finding = |severity, (what, mend)| corelog_runtime::Finding {
-        severity,
-        what,
-        mend,
-    };
     let mut warnings = account.warnings(config);
     warnings.extend(account.shortage().map(|it| {
         let what = format!(

@@ -215,6 +215,18 @@ pub fn has_properties(dir: &Path) -> bool {
     matches!(read_properties(dir), Ok(Some(_)))
 }
 
+/// Whether a broker in this directory runs a shard on each physical core by default: it does if the
+/// directory is new, or was created with that default. This needs no lock, and changes nothing.
+pub fn defaults_to_physical_cores(dir: &Path) -> Result<bool, DataDirError> {
+    Ok(match read_bounded(&dir.join(META))? {
+        Some(text) => properties::defaults_to_physical_cores(&text),
+        // Partitions without the other directories are about to be imported.
+        None => kept(dir)?
+            .iter()
+            .all(|&(name, is_used)| name == DATA || !is_used),
+    })
+}
+
 /// Parses `meta.properties`, if it exists.
 pub(crate) fn read_properties(dir: &Path) -> Result<Option<Properties>, DataDirError> {
     let text = read_bounded(&dir.join(META))?;

@@ -48,6 +48,7 @@ pub mod testing;
 mod thread_times;
 mod time;
 pub mod tls;
+mod topology;
 mod turn;
 pub mod wall_clock;
 
@@ -103,5 +104,6 @@ pub use time::{
     Alarm, Elapsed, Instant, now, random_u64, sleep, sleep_until, thread_cpu_time, timeout,
     turn_time,
 };
+pub use topology::Topology;
 pub use turn::{Phase, TurnHook, at_end_of_turn};
 pub use wall_clock::{expiry_millis, unix_millis};

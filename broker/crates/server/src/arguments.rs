@@ -52,7 +52,8 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "HOST:PORT")]
     http_listen: Option<String>,
 
-    /// Cores that run a shard each: `all`, a number, or a list such as `0,2-3` [default: all]
+    /// Cores that run a shard each: `all`, a number, or a list such as `0,2-3` [default: all, but in a new
+    /// data directory only one thread of each physical core if there are eight or more]
     #[arg(long, value_name = "CORES")]
     cores: Option<String>,
 

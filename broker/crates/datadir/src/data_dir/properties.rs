@@ -14,6 +14,9 @@ use super::DataDirError;
 const KAFKA_VERSION: &str = "1";
 
 const FORMAT: &str = "corelog.format.version";
+/// Absent if an earlier release created the directory. Those releases ignore the key.
+const DEFAULT_CORES: &str = "corelog.default.cores";
+const PHYSICAL: &str = "physical";
 
 /// Why the file cannot be used.
 #[derive(PartialEq, Eq, Debug)]
@@ -27,6 +30,10 @@ pub(super) enum PropertiesError {
 
 pub(super) fn is_written_by_kafka(text: &str) -> bool {
     text.contains("cluster.id=") && !text.to_lowercase().contains("corelog")
+}
+
+pub(super) fn defaults_to_physical_cores(text: &str) -> bool {
+    value(text, DEFAULT_CORES) == Some(PHYSICAL)
 }
 
 /// The file with this build's format version. One digit differs, so it can be written in place.
@@ -47,6 +54,7 @@ pub(crate) struct Properties {
     pub(super) was_adopted: bool,
     pub(crate) node_id: BrokerId,
     pub(super) directory_id: String,
+    pub(super) defaults_to_physical_cores: bool,
 }
 
 impl Properties {
@@ -63,6 +71,7 @@ impl Properties {
             was_adopted: false,
             node_id: config.broker_id,
             directory_id: random_id(),
+            defaults_to_physical_cores: true,
         }
     }
 
@@ -79,13 +88,18 @@ impl Properties {
             "" => String::new(),
             id => format!("{CLUSTER_ID}={id}\n"),
         };
+        let cores = match self.defaults_to_physical_cores {
+            true => format!("{DEFAULT_CORES}={PHYSICAL}\n"),
+            false => String::new(),
+        };
         format!(
             "# Written by Corelog at the first start in this folder. Do not edit.\n\
              version={KAFKA_VERSION}\n\
              {cluster}\
              node.id={}\n\
              directory.id={}\n\
-             {FORMAT}={}\n",
+             {FORMAT}={}\n\
+             {cores}",
             self.node_id, self.directory_id, self.format
         )
     }
@@ -127,6 +141,7 @@ impl Properties {
             was_adopted,
             node_id: BrokerId::try_from(node_id).map_err(|_| invalid("node.id", node))?,
             directory_id: value("directory.id")?.to_owned(),
+            defaults_to_physical_cores: defaults_to_physical_cores(text),
         })
     }
 

@@ -15,7 +15,9 @@ use corelog_metadata::properties::{FORMAT_VERSION, with_adopted};
 use corelog_runtime::unix_millis;
 
 use super::properties::{Properties, PropertiesError};
-use super::{DataDirError, META, failed, kept, read_bounded, replace, sync};
+use super::{
+    DataDirError, META, defaults_to_physical_cores, failed, kept, read_bounded, replace, sync,
+};
 
 /// Does nothing if the file is intact, or if the metadata may belong to another data directory.
 pub(super) fn restore_properties(dir: &Path, config: &BrokerConfig) -> Result<(), DataDirError> {
@@ -34,6 +36,7 @@ pub(super) fn restore_properties(dir: &Path, config: &BrokerConfig) -> Result<()
         was_adopted: false,
         node_id: owner.broker,
         directory_id: owner.folder.to_string(),
+        defaults_to_physical_cores: defaults_to_physical_cores(dir)?,
     };
     let path = dir.join(META);
     let text = read_bounded(&path)?;
@@ -70,7 +73,11 @@ fn regenerate_properties(dir: &Path, config: &BrokerConfig) -> Result<(), DataDi
             Ok(_) | Err(PropertiesError::NewerFormat { .. }) => return Ok(()),
         }
     }
-    replace(dir, META, Properties::draw(config).to_text().as_bytes())?;
+    let properties = Properties {
+        defaults_to_physical_cores: defaults_to_physical_cores(dir)?,
+        ..Properties::draw(config)
+    };
+    replace(dir, META, properties.to_text().as_bytes())?;
     tracing::error!(
         "`{}` and the metadata are both missing or damaged: this directory joins the cluster as a replaced disk, with \
          a new `directory.id`",

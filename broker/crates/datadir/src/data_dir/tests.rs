@@ -42,9 +42,32 @@ fn a_directory_keeps_its_identity() {
         text,
         format!(
             "# Written by Corelog at the first start in this folder. Do not edit.\nversion=1\n\
-             cluster.id={cluster}\nnode.id=1\ndirectory.id={directory}\ncorelog.format.version=2\n"
+             cluster.id={cluster}\nnode.id=1\ndirectory.id={directory}\ncorelog.format.version=2\n\
+             corelog.default.cores=physical\n"
         )
     );
+}
+
+#[test]
+fn a_directory_keeps_the_default_cores_of_its_first_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("data");
+    let is_physical_at_a_start = || {
+        let before = defaults_to_physical_cores(&path).unwrap();
+        drop(DataDir::open(&config(&path)).unwrap());
+        assert_eq!(defaults_to_physical_cores(&path).unwrap(), before);
+        before
+    };
+    assert!(is_physical_at_a_start());
+    fs::create_dir_all(path.join("journal/0")).unwrap();
+    assert!(is_physical_at_a_start());
+
+    let text = fs::read_to_string(path.join(META)).unwrap();
+    let released = text.replace("corelog.default.cores=physical\n", "");
+    fs::write(path.join(META), released).unwrap();
+    assert!(!is_physical_at_a_start());
+    fs::remove_file(path.join(META)).unwrap();
+    assert!(!defaults_to_physical_cores(&path).unwrap(), "it is not new");
 }
 
 #[test]

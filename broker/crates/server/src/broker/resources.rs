@@ -11,17 +11,19 @@
 //! **Memory.** Exceeding the container's or machine's memory gets the process killed. The
 //! [`MemoryAccount`] divides it, and this module applies the result.
 //!
-//! **Cores.** With `cores=all`, the shard count is capped by the CPU quota, the file descriptors
-//! and the memory.
+//! **Cores.** The [`CoreChoice`] names them. With `cores=all` and by default, the shard count is
+//! also capped by the file descriptors and the memory.
 
 use corelog_config::{BrokerConfig, ByteSize, Cores, CoresError, MemoryAccount};
+use corelog_datadir::core_choice::CoreChoice;
+use corelog_datadir::data_dir::defaults_to_physical_cores;
 use corelog_listener::kafka::Nodes;
 use corelog_listener::{FileBudget, ListenerOptions, max_pending_rejections};
 use corelog_log::{LogOptions, ShardLog};
 use corelog_runtime::{
-    ResourceLimits, SocketBufferOptions, SocketBuffers, SpareMemory, Task, available_cpus,
-    open_descriptors, raise_open_files_limit, release_freed_memory_above, resident_bytes,
-    use_small_pages,
+    ResourceLimits, SocketBufferOptions, SocketBuffers, SpareMemory, Task, Topology,
+    available_cpus, open_descriptors, raise_open_files_limit, release_freed_memory_above,
+    resident_bytes, use_small_pages,
 };
 
 use crate::http::max_http_connections;
@@ -49,7 +51,9 @@ const SPARE_MEMORY_DIVISOR: i64 = 4;
 /// The resources available to the process.
 #[derive(Clone, Debug)]
 struct Machine {
-    cpus: Vec<usize>,
+    topology: Topology,
+    /// Of the data directory.
+    defaults_to_physical_cores: bool,
     resource_limits: ResourceLimits,
     /// `RLIMIT_NOFILE`, and the descriptors already open.
     open_files_limit: u64,
@@ -109,9 +113,12 @@ pub enum ResourceError {
 }
 
 impl Machine {
-    fn this() -> Self {
+    fn this(config: &BrokerConfig) -> Self {
         Self {
-            cpus: available_cpus(),
+            topology: Topology::read(&available_cpus()),
+            // Opening the directory reports the error.
+            defaults_to_physical_cores: defaults_to_physical_cores(&config.data_dir)
+                .unwrap_or(false),
             resource_limits: ResourceLimits::read(),
             open_files_limit: raise_open_files_limit().unwrap_or(DEFAULT_OPEN_FILES_LIMIT),
             open_files: open_descriptors().unwrap_or(0),
@@ -122,7 +129,7 @@ impl Machine {
 impl Resources {
     /// Budgets this machine, and lowers the defaults in `config` to fit.
     pub(super) fn for_this_machine(config: &mut BrokerConfig) -> Result<Self, ResourceError> {
-        let machine = Machine::this();
+        let machine = Machine::this(config);
         let resources = Self::of(&machine, config)?;
         release_freed_memory_above(resources.memory.release_threshold());
         if !resources.memory.uses_huge_pages()
@@ -134,7 +141,7 @@ impl Resources {
     }
 
     fn of(machine: &Machine, config: &mut BrokerConfig) -> Result<Self, ResourceError> {
-        if machine.cpus.is_empty() {
+        if machine.topology.cores().is_empty() {
             if config.cores != Cores::All {
                 return Err(ResourceError::UnknownCores);
             }
@@ -143,10 +150,14 @@ impl Resources {
                 ResourceError::UnknownCores
             );
         }
-        let cores = config.cores.choose(&machine.cpus)?;
+        let cores = CoreChoice::new(
+            config,
+            &machine.topology,
+            machine.resource_limits.cpus,
+            machine.defaults_to_physical_cores,
+        )?;
         let is_open = config.cores == Cores::All;
-        let quota = machine.resource_limits.cpus.filter(|_| is_open);
-        let mut shards = cores.len().min(quota.unwrap_or(usize::MAX)).max(1);
+        let mut shards = cores.max_shards();
         while is_open && shards > 1 && Files::allocate(machine, config, shards).is_err() {
             shards -= 1;
         }
@@ -161,26 +172,21 @@ impl Resources {
                 allowed: memory.limit() >> 20,
             });
         }
-        // With fewer shards than cores, let the kernel pick idle ones unless they are named: brokers
-        // in other containers cannot be seen from here, and would all choose the same.
-        let is_pinned = matches!(config.cores, Cores::List(_)) || shards == machine.cpus.len();
-        if !is_pinned {
-            let cores = machine.cpus.len();
-            tracing::info!(
-                shards,
-                cores,
-                "not every core runs a shard, so shards are not pinned"
-            );
-        }
         files.warn_if_capped(config);
         if config.is_broker() {
+            tracing::info!("{}", cores.describe(shards));
             tracing::info!("{memory}");
             for (what, remedy) in memory.warnings(config) {
                 tracing::warn!("{what} {remedy}");
             }
         }
         memory.apply(config);
-        let cpu = |shard: usize| is_pinned.then(|| cores[shard]);
+        let pinned = cores.pinned(shards);
+        if cores.leaves_out_siblings(&machine.topology) {
+            // A broker that is given the printed settings must run the same shards.
+            config.cores = pinned.map_or(Cores::Count(shards), |it| Cores::List(it.to_vec()));
+        }
+        let cpu = |shard: usize| pinned.map(|it| it[shard]);
         Ok(Self {
             cpus: (0..shards).map(cpu).collect(),
             files,

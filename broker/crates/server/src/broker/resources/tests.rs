@@ -6,7 +6,8 @@ const GIB: u64 = 1 << 30;
 
 fn machine(cpus: usize) -> Machine {
     Machine {
-        cpus: (0..cpus).collect(),
+        topology: Topology::new(&Vec::from_iter(0..cpus), &|cpu| (0, cpu)),
+        defaults_to_physical_cores: true,
         resource_limits: ResourceLimits {
             memory: 64 * GIB,
             cpus: None,
@@ -128,6 +129,23 @@ fn shards_are_pinned_if_their_cores_are_named_or_all_are_used() {
     assert_eq!(cpus("1,"), [Some(1)]);
     assert_eq!(cpus("2"), [Some(0), Some(1)]);
     assert_eq!(cpus("all"), [Some(0), Some(1)]);
+}
+
+#[test]
+fn sibling_threads_get_no_shard_by_default_and_the_settings_in_force_say_so() {
+    let mut smt = Machine {
+        topology: Topology::new(&Vec::from_iter(0..32), &|cpu| (0, cpu & !1)),
+        ..machine(32)
+    };
+    let mut config = BrokerConfig::default();
+    let cpus = Resources::of(&smt, &mut config).unwrap().cpus;
+    assert_eq!(cpus, Vec::from_iter((0..32).step_by(2).map(Some)));
+    assert_eq!(config.cores, Cores::List((0..32).step_by(2).collect()));
+
+    smt.defaults_to_physical_cores = false;
+    let mut config = BrokerConfig::default();
+    assert_eq!(Resources::of(&smt, &mut config).unwrap().cpus.len(), 32);
+    assert_eq!(config.cores, Cores::All);
 }
 
 #[test]
