@@ -118,6 +118,8 @@ macro_rules! append_rows {
 
         /// The CPU cores that each run a shard. `all` uses fewer if the CPU quota, memory or open
         /// file limit is too small. Shards are pinned if their cores are listed, or if all are used.
+        /// If it is not set, a new data directory with eight physical cores or more gets one shard
+        /// for each of those.
         "cores" =>
             cores: Cores = Cores::All,
             Allowed::Text("`all`, a number from 1 to 1024, or a list such as `0,2-3`");
