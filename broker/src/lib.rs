@@ -93,14 +93,13 @@ pub mod metrics {
         PartitionStats as PartitionFigures, RequestKind, RequestTimes, Sent, ShardMetrics,
         ShardSnapshot, ShardStats, ShardStats as ShardFigures, Times,
     };
-    use corelog_telemetry::metrics::{FollowerLags, ShareGroupLags, encode_with_cluster};
+    use corelog_telemetry::metrics::{NodeStats, encode_page};
 
     /// The text that `/metrics` serves. Most metrics have the label `shard`. A shard that did not
     /// respond is only reported as down.
     pub fn encode(page: Page) -> String {
         let revision = corelog_server::revision_of(crate::BUILT_VERSION);
-        let (lags, share_lags) = (FollowerLags::default(), ShareGroupLags::default());
-        encode_with_cluster(page, None, None, None, lags, share_lags, revision)
+        encode_page(page, NodeStats::default(), revision)
     }
 }
 

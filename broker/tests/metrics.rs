@@ -208,6 +208,25 @@ fn the_dashboard_and_the_alerts_ask_for_metrics_that_there_are() {
     }
 }
 
+/// A new gauge fails this test until `shard_sums.rs` says how its values are combined.
+#[test]
+fn the_summed_scrape_has_every_metric_and_two_series_for_a_shard() {
+    let dir = TempDir::new().unwrap();
+    let broker = used_broker(&dir);
+    let (each, summed) = (broker.metrics(), broker.summed_metrics());
+    assert_eq!(
+        summed.names_with("shard=\"0\""),
+        ["corelog_shard_up", "corelog_shard_cpu_seconds_total"]
+    );
+    for name in each.names_with("shard=\"0\"") {
+        // Fails where there is none.
+        summed.total(name);
+    }
+    for name in ["corelog_produce_records_total", "corelog_disk_total_bytes"] {
+        assert_eq!(summed.total(name), each.total(name), "{name}");
+    }
+}
+
 /// Strict parsers refuse the whole page otherwise.
 #[test]
 fn no_metric_is_declared_twice() {

@@ -69,6 +69,8 @@ external:
 serviceMonitor:
   enabled: false
   labels: {}
+  # Scrapes sums instead of about 170 series for each shard. For brokers with many cores.
+  sumShards: false
 
 # The brokers' account, as for a cloud's workload identity. A created one is named after the release by default.
 serviceAccount:

@@ -10,6 +10,10 @@ impl BrokerProcess {
         Metrics::read(self.http())
     }
 
+    pub fn summed_metrics(&self) -> Metrics {
+        Metrics::read_path(self.http(), "/metrics?shards=sum")
+    }
+
     pub fn health(&self) -> Health {
         Health::read(self.http())
     }
@@ -53,7 +57,11 @@ pub struct Metrics(String);
 
 impl Metrics {
     pub fn read(address: SocketAddr) -> Self {
-        let (status, text) = get(address, "/metrics");
+        Self::read_path(address, "/metrics")
+    }
+
+    fn read_path(address: SocketAddr, path: &str) -> Self {
+        let (status, text) = get(address, path);
         assert_eq!(status, 200, "{text}");
         Self(text)
     }
@@ -88,6 +96,15 @@ impl Metrics {
     pub fn declared(&self) -> Vec<&str> {
         let types = self.0.lines().filter_map(|it| it.strip_prefix("# TYPE "));
         types.filter_map(|it| it.split(' ').next()).collect()
+    }
+
+    /// The name of each series that has `label`.
+    pub fn names_with(&self, label: &str) -> Vec<&str> {
+        let series = self
+            .0
+            .lines()
+            .filter(|it| !it.starts_with('#') && it.contains(label));
+        series.filter_map(|it| it.split('{').next()).collect()
     }
 
     pub fn total(&self, name: &str) -> f64 {

@@ -11,5 +11,5 @@ spec:
       app.kubernetes.io/name: corelog
       app.kubernetes.io/instance: {{ .Release.Name }}
   endpoints:
-    - {port: http, path: /metrics}
+    - {port: http, path: /metrics{{ if .Values.serviceMonitor.sumShards }}, params: {shards: [sum]}{{ end }}}
 {{- end }}

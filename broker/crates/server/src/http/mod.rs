@@ -23,13 +23,13 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::{ConnectInfo, State};
+use axum::extract::{ConnectInfo, RawQuery, State};
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use corelog_runtime::Progress;
-use corelog_telemetry::metrics::{ClusterSnapshot, encode_with_cluster};
+use corelog_telemetry::metrics::{ClusterSnapshot, NodeStats, encode_page};
 use futures_util::future::join;
 use tokio::sync::oneshot;
 
@@ -47,6 +47,8 @@ use crate::build_info::revision_of;
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 const METRICS_REFUSED: &str = "/metrics is closed at this address, because it shows the names of \
                                topics and groups without a login: set CORELOG_HTTP_LISTEN to open it\n";
+const UNKNOWN_SHARDS: &str =
+    "`shards` can only be `sum`: leave it out for the series of each shard\n";
 
 /// How long shutdown waits for requests in flight.
 const STOP_GRACE: Duration = Duration::from_secs(1);
@@ -153,30 +155,36 @@ async fn serve(
 async fn metrics(
     State(snapshots): State<Arc<StatsCollector>>,
     ConnectInfo(access): ConnectInfo<Access>,
+    RawQuery(query): RawQuery,
 ) -> Response {
     if access == Access::StatusOnly {
         return (StatusCode::FORBIDDEN, METRICS_REFUSED).into_response();
     }
-    let text = metrics_text(&snapshots).await;
+    let query = query.unwrap_or_default();
+    let is_summed = match query.split('&').find_map(|it| it.strip_prefix("shards=")) {
+        None => false,
+        Some("sum") => true,
+        Some(_) => return (StatusCode::BAD_REQUEST, UNKNOWN_SHARDS).into_response(),
+    };
+    let text = metrics_text(&snapshots, is_summed).await;
     ([(CONTENT_TYPE, OPENMETRICS)], text).into_response()
 }
 
-async fn metrics_text(snapshots: &StatsCollector) -> String {
+async fn metrics_text(snapshots: &StatsCollector, is_summed: bool) -> String {
     let ((page, cluster), (lags, share_lags)) = join(
         join(snapshots.page(), snapshots.cluster()),
         join(snapshots.lags(), snapshots.share_lags()),
     )
     .await;
-    let revision = revision_of(snapshots.version);
-    encode_with_cluster(
-        page,
+    let node = NodeStats {
         cluster,
-        snapshots.ports(),
-        snapshots.memory(),
+        ports: snapshots.ports(),
+        memory: snapshots.memory(),
         lags,
         share_lags,
-        revision,
-    )
+        summed: is_summed.then(|| snapshots.last_snapshots()),
+    };
+    encode_page(page, node, revision_of(snapshots.version))
 }
 
 async fn health(

@@ -70,6 +70,7 @@ pub(super) struct StatsCollector {
 /// A shard's last reported values for the metrics that are summed across shards.
 #[derive(Clone, Default)]
 struct CachedStats {
+    snapshot: Option<Arc<ShardSnapshot>>,
     request_times: Arc<Times>,
     figures: Arc<ShardStats>,
 }
@@ -180,8 +181,16 @@ impl StatsCollector {
             let last_stats = self.last_stats.lock();
             let mut cached = last_stats.unwrap_or_else(PoisonError::into_inner);
             for snapshot in &collected.shards {
-                let times = Arc::new(snapshot.request_times.clone());
-                cached[usize::from(snapshot.shard.get())].request_times = times;
+                let cached = &mut cached[usize::from(snapshot.shard.get())];
+                // A concurrent request may have stored a later snapshot.
+                if cached
+                    .snapshot
+                    .as_ref()
+                    .is_none_or(|it| it.cpu_time <= snapshot.cpu_time)
+                {
+                    cached.request_times = Arc::new(snapshot.request_times.clone());
+                    cached.snapshot = Some(Arc::new(snapshot.clone()));
+                }
             }
             for (cached, figures) in cached.iter_mut().zip(figures) {
                 if let Ok(figures) = figures {
@@ -202,6 +211,17 @@ impl StatsCollector {
             figures,
             series_max: self.series_max,
         }
+    }
+
+    /// What each shard last reported for a [`page`](Self::page). Empty until all have reported,
+    /// because a sum over some of them would be wrong.
+    pub(super) fn last_snapshots(&self) -> Vec<Arc<ShardSnapshot>> {
+        let cached = self
+            .last_stats
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let all: Option<_> = cached.iter().map(|it| it.snapshot.clone()).collect();
+        all.unwrap_or_default()
     }
 
     /// Returns each shard's response, or its id if it timed out. During startup all fail without

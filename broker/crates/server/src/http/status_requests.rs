@@ -45,7 +45,7 @@ async fn respond(snapshots: Arc<StatsCollector>, mut requests: mpsc::Receiver<Re
     let mut waiting: Vec<Request> = Vec::new();
     while requests.recv_many(&mut waiting, QUEUED_MAX).await > 0 {
         let with_metrics = waiting.iter().any(|it| it.with_metrics);
-        let metrics = OptionFuture::from(with_metrics.then(|| metrics_text(&snapshots)));
+        let metrics = OptionFuture::from(with_metrics.then(|| metrics_text(&snapshots, false)));
         let (troubles, metrics) = join(current_troubles(&snapshots), metrics).await;
         for request in waiting.drain(..) {
             let _ = request.reply.send(NodeStatus {

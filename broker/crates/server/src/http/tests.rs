@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use corelog_protocol::native::ApiKey;
 use corelog_protocol::{Offset, PartitionIndex, ShardId};
@@ -173,7 +173,11 @@ fn a_connection_that_may_see_no_names_gets_only_the_status() {
             let body = axum::body::to_bytes(response.into_body(), 1024).await;
             assert_eq!(body.unwrap(), "{\"status\":\"failed\"}\n");
         }
-        assert_eq!(metrics(state, access).await.status(), StatusCode::FORBIDDEN);
+        let summed = RawQuery(Some("shards=sum".to_owned()));
+        assert_eq!(
+            metrics(state, access, summed).await.status(),
+            StatusCode::FORBIDDEN
+        );
     });
 }
 
@@ -291,6 +295,30 @@ fn sums_over_shards_do_not_fall_when_one_is_silent() {
         let sum = "corelog_request_seconds_count{protocol=\"native\",request=\"Produce\"} 2";
         assert!(body.contains(sum), "{body}");
     }
+    http.stop();
+}
+
+#[test]
+fn a_summed_scrape_never_shows_the_sum_of_only_some_shards() {
+    let requests = AtomicU64::new(0);
+    let http = start(2, move |shard| {
+        let is_silent = shard.get() == 1 && requests.fetch_add(1, Ordering::Relaxed) != 1;
+        let metrics = ShardMetrics::default();
+        metrics.produce_requests.add(5);
+        (!is_silent).then(|| metrics.snapshot(shard))
+    });
+    for (up, sum) in [(0, None), (1, Some("10")), (0, Some("10"))] {
+        let (_, body) = get(http.address(), "/metrics?x=y&shards=sum");
+        let line = format!("corelog_shard_up{{shard=\"1\"}} {up}");
+        assert!(body.contains(&line), "{body}");
+        let value = |line| str::strip_prefix(line, "corelog_produce_requests_total");
+        assert_eq!(body.lines().find_map(value).map(str::trim), sum, "{body}");
+    }
+    let (status, body) = get(http.address(), "/metrics?shards=max");
+    assert_eq!(
+        (&*status, &*body),
+        ("HTTP/1.1 400 Bad Request", UNKNOWN_SHARDS)
+    );
     http.stop();
 }
 

@@ -13,6 +13,7 @@ mod ports;
 mod prometheus;
 mod requests;
 mod shard_metrics;
+mod shard_sums;
 mod stats;
 
 pub use balance::{BalanceStats, ForecastStats, RuleStats};
@@ -21,7 +22,7 @@ pub use cluster::{ClusterSnapshot, ControllerStats, PartitionStates};
 pub use lags::{FollowerLags, Lag};
 pub use memory::MemoryStats;
 pub use ports::PortStats;
-pub use prometheus::{Page, Times, encode_with_cluster};
+pub use prometheus::{NodeStats, Page, Times, encode_page};
 pub use requests::{RequestKind, RequestTimes};
 pub use shard_metrics::{AddedMetrics, LabeledSnapshot, ShardMetrics, ShardSnapshot};
 pub use stats::{

@@ -239,7 +239,7 @@ mod tests {
     use corelog_protocol::Offset;
 
     use super::*;
-    use crate::metrics::{CommittedOffset, FollowerLags, Page, encode_with_cluster};
+    use crate::metrics::{CommittedOffset, NodeStats, Page, encode_page};
 
     fn partition(index: i32, end: i64) -> PartitionStats {
         PartitionStats {
@@ -338,8 +338,7 @@ mod tests {
                 series_max: 100,
                 ..Page::default()
             };
-            let (lags, share_lags) = (FollowerLags::default(), ShareGroupLags::default());
-            let text = encode_with_cluster(page, None, None, None, lags, share_lags, "");
+            let text = encode_page(page, NodeStats::default(), "");
             assert!(text.contains(&format!("group=\"{label}\",")), "{text}");
         }
     }

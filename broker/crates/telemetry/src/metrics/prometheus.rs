@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use corelog_protocol::ShardId;
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet, text};
+use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet, text};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 
 use super::named_series::NamedSeries;
 use super::shard_metrics::LabeledSnapshot;
+use super::shard_sums::{self, Combine};
 use super::{
     ClusterSnapshot, FollowerLags, HistogramSnapshot, MemoryStats, PortStats, RequestKind,
     ShardSnapshot, ShardStats, ShareGroupLags,
@@ -40,17 +41,29 @@ pub struct Page {
     pub series_max: usize,
 }
 
+/// The part of a response that is not in the released [`Page`].
+#[derive(Debug, Default)]
+pub struct NodeStats {
+    pub cluster: Option<ClusterSnapshot>,
+    pub ports: Option<PortStats>,
+    pub memory: Option<MemoryStats>,
+    pub lags: FollowerLags,
+    pub share_lags: ShareGroupLags,
+    /// If set, the page has the sums of these snapshots instead of a series for each shard.
+    pub summed: Option<Vec<Arc<ShardSnapshot>>>,
+}
+
 /// Renders `/metrics`. Most metrics have a `shard` label; an unresponsive shard appears only in
 /// `shard_up`.
-pub fn encode_with_cluster(
-    page: Page,
-    cluster: Option<ClusterSnapshot>,
-    ports: Option<PortStats>,
-    memory: Option<MemoryStats>,
-    lags: FollowerLags,
-    share_lags: ShareGroupLags,
-    revision: &'static str,
-) -> String {
+pub fn encode_page(page: Page, node: NodeStats, revision: &'static str) -> String {
+    let NodeStats {
+        cluster,
+        ports,
+        memory,
+        lags,
+        share_lags,
+        summed,
+    } = node;
     let mut registry = Registry::with_prefix(PREFIX);
     if let Some(cluster) = cluster {
         registry.register_collector(Box::new(cluster));
@@ -69,6 +82,7 @@ pub fn encode_with_cluster(
     registry.register_collector(Box::new(Shards {
         responsive: page.shards,
         silent: page.silent,
+        summed,
         request_times: page.request_times,
     }));
     let named = NamedSeries::new(&page.figures, share_lags, page.series_max);
@@ -110,25 +124,13 @@ impl Collector for Process {
 struct Shards {
     responsive: Vec<ShardSnapshot>,
     silent: Vec<ShardId>,
+    summed: Option<Vec<Arc<ShardSnapshot>>>,
     request_times: Vec<Arc<Times>>,
 }
 
-/// Per-shard values grouped by metric, because a family's samples must be contiguous.
-type Family<'a, V> = BTreeMap<&'static str, (&'static str, Vec<(String, V)>)>;
-
-fn family<'a, V: 'a>(
-    shards: &'a [ShardSnapshot],
-    values: impl Fn(&'a ShardSnapshot) -> Vec<(&'static str, &'static str, V)>,
-) -> Family<'a, V> {
-    let mut families = Family::new();
-    for shard in shards {
-        for (name, help, value) in values(shard) {
-            let (_, of_shards) = families.entry(name).or_insert((help, Vec::new()));
-            of_shards.push((shard.shard.to_string(), value));
-        }
-    }
-    families
-}
+/// Per-shard values grouped by metric, because a family's samples must be contiguous. A value of all
+/// shards has no shard.
+type Family<V> = BTreeMap<&'static str, (&'static str, Vec<(Option<ShardId>, V)>)>;
 
 impl Collector for Shards {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
@@ -157,85 +159,129 @@ impl Collector for Shards {
                 .encode_counter::<NoLabelSet, _, u64>(&shard.cpu_time.as_secs_f64(), None)?;
         }
 
-        let counters = family(&self.responsive, |shard| shard.counters.clone());
+        let counters = self.family(|shard| shard.counters.clone(), |_| Some(shard_sums::add));
         for (name, (help, shards)) in counters {
             let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
             for (shard, value) in shards {
-                metric
-                    .encode_family(&[("shard", shard)])?
-                    .encode_counter::<NoLabelSet, _, u64>(&value, None)?;
+                encode_sample(&mut metric, &labels(shard), &|sample| {
+                    sample.encode_counter::<NoLabelSet, _, u64>(&value, None)
+                })?;
             }
         }
 
-        let mut gauges = family(&self.responsive, |shard| shard.gauges.clone());
-        let failed = family(&self.responsive, |shard| {
-            vec![(
-                "log_directory_failed",
-                "1 when the log directory refuses writes after an error.",
-                u64::from(shard.failure.is_some()),
-            )]
-        });
-        gauges.extend(failed);
-        let full = family(&self.responsive, |shard| {
-            vec![(
-                "disk_full",
-                "1 while produces are refused because the disk is full; reads go on.",
-                u64::from(shard.short_of_room),
-            )]
-        });
-        gauges.extend(full);
-        for (name, (help, shards)) in gauges {
+        let gauges = |shard: &ShardSnapshot| {
+            let flags = [
+                (
+                    "log_directory_failed",
+                    "1 when the log directory refuses writes after an error.",
+                    u64::from(shard.failure.is_some()),
+                ),
+                (
+                    "disk_full",
+                    "1 while produces are refused because the disk is full; reads go on.",
+                    u64::from(shard.short_of_room),
+                ),
+            ];
+            [&shard.gauges[..], &flags].concat()
+        };
+        for (name, (help, shards)) in self.family(gauges, shard_sums::of_gauge) {
             let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
             for (shard, value) in shards {
-                metric
-                    .encode_family(&[("shard", shard)])?
-                    .encode_gauge(&value)?;
+                encode_sample(&mut metric, &labels(shard), &|sample| {
+                    sample.encode_gauge(&value)
+                })?;
             }
         }
 
-        let labeled = family(&self.responsive, |shard| {
-            shard
-                .labeled
-                .iter()
-                .map(|family| (family.name, family.help, family))
-                .collect()
-        });
-        for (name, (help, shards)) in labeled {
+        let labeled = |shard: &ShardSnapshot| {
+            Vec::from_iter(
+                shard
+                    .labeled
+                    .iter()
+                    .map(|it| (it.name, it.help, it.clone())),
+            )
+        };
+        let add_labeled: Combine<LabeledSnapshot> = |sum, more| {
+            for (value, count) in more.values {
+                shard_sums::add(sum.values.entry(value).or_default(), count);
+            }
+        };
+        for (name, (help, shards)) in self.family(labeled, |_| Some(add_labeled)) {
             let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
             for (shard, LabeledSnapshot { label, values, .. }) in shards {
                 for (value, count) in values {
-                    metric
-                        .encode_family(&[("shard", shard.as_str()), (label, value)])?
-                        .encode_counter::<NoLabelSet, _, u64>(count, None)?;
+                    let mut labels = labels(shard);
+                    labels.push((label, value.to_owned()));
+                    encode_sample(&mut metric, &labels, &|sample| {
+                        sample.encode_counter::<NoLabelSet, _, u64>(&count, None)
+                    })?;
                 }
             }
         }
 
-        let histograms = family(&self.responsive, |shard| {
-            shard
-                .histograms
-                .iter()
-                .map(|(name, help, snapshot)| (*name, *help, snapshot))
-                .collect()
-        });
+        let add_histogram: Combine<HistogramSnapshot> = |sum, more| sum.add(&more);
+        let histograms = self.family(|shard| shard.histograms.clone(), |_| Some(add_histogram));
         for (name, (help, shards)) in histograms {
             let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
-            for (shard, histogram) in shards {
-                let HistogramSnapshot {
-                    buckets,
-                    count,
-                    sum_seconds,
-                } = histogram;
-                metric
-                    .encode_family(&[("shard", shard)])?
-                    .encode_histogram::<NoLabelSet>(*sum_seconds, *count, buckets, None)?;
+            for (shard, it) in shards {
+                encode_sample(&mut metric, &labels(shard), &|sample| {
+                    sample.encode_histogram::<NoLabelSet>(
+                        it.sum_seconds,
+                        it.count,
+                        &it.buckets,
+                        None,
+                    )
+                })?;
             }
         }
         self.encode_request_times(encoder)
     }
 }
 
+fn labels(shard: Option<ShardId>) -> Vec<(&'static str, String)> {
+    Vec::from_iter(shard.map(|it| ("shard", it.to_string())))
+}
+
+/// An empty set of labels would be written as `{}`.
+fn encode_sample(
+    metric: &mut MetricEncoder<'_>,
+    labels: &[(&str, String)],
+    encode: &dyn Fn(&mut MetricEncoder<'_>) -> fmt::Result,
+) -> fmt::Result {
+    match labels {
+        [] => encode(metric),
+        labels => encode(&mut metric.encode_family(&labels)?),
+    }
+}
+
 impl Shards {
+    /// On a summed page, `combine` says how a metric's values become one.
+    fn family<V>(
+        &self,
+        values: impl Fn(&ShardSnapshot) -> Vec<(&'static str, &'static str, V)>,
+        combine: impl Fn(&str) -> Option<Combine<V>>,
+    ) -> Family<V> {
+        let shards = match &self.summed {
+            Some(summed) => Vec::from_iter(summed.iter().map(Arc::as_ref)),
+            None => Vec::from_iter(&self.responsive),
+        };
+        let mut families = Family::new();
+        for shard in shards {
+            for (name, help, value) in values(shard) {
+                let (_, samples) = families.entry(name).or_insert((help, Vec::new()));
+                match (
+                    self.summed.as_ref().and_then(|_| combine(name)),
+                    samples.first_mut(),
+                ) {
+                    (Some(combine), Some((_, sum))) => combine(sum, value),
+                    (Some(_), None) => samples.push((None, value)),
+                    (None, _) => samples.push((Some(shard.shard), value)),
+                }
+            }
+        }
+        families
+    }
+
     /// Summed across shards to limit the number of series.
     fn encode_request_times(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let mut sums = BTreeMap::<(&str, String), HistogramSnapshot>::new();
@@ -308,15 +354,7 @@ mod tests {
             silent: vec![ShardId::new(2)],
             ..Page::default()
         };
-        let text = encode_with_cluster(
-            page,
-            None,
-            None,
-            None,
-            FollowerLags::default(),
-            ShareGroupLags::default(),
-            "debug build",
-        );
+        let text = encode_page(page, NodeStats::default(), "debug build");
 
         for line in [
             "corelog_uptime_seconds 90.0",
@@ -348,5 +386,64 @@ mod tests {
         assert_eq!(headings("corelog_produce_requests"), 1);
         assert_eq!(headings("corelog_bad_frames"), 1);
         assert!(text.ends_with("# EOF\n"));
+    }
+
+    #[test]
+    fn a_summed_page_adds_what_adds_up_and_takes_the_largest_of_the_rest() {
+        let shards = [1_u16, 2].map(|number| {
+            let (metrics, value) = (ShardMetrics::default(), u64::from(number));
+            metrics.produce_requests.add(value);
+            metrics.connections.set(value);
+            metrics.bad_frames.increment("crc");
+            metrics
+                .bad_frames
+                .increment(["magic", "length"][usize::from(number - 1)]);
+            let flushes = Histogram::default();
+            flushes.observe(Duration::from_secs(value));
+            let mut snapshot = metrics.snapshot(ShardId::new(number - 1));
+            snapshot.histograms = vec![("journal_flush_seconds", "", flushes.snapshot())];
+            snapshot.gauges.extend([
+                ("compaction_dirtiest_percent", "", 90 / value),
+                ("scrub_lag_seconds", "", value),
+                ("disk_total_bytes", "", 500),
+                ("unlisted", "", value),
+            ]);
+            snapshot.short_of_room = true;
+            snapshot
+        });
+        let node = NodeStats {
+            summed: Some(shards.clone().map(Arc::new).into()),
+            ..NodeStats::default()
+        };
+        let page = Page {
+            shards: shards.into(),
+            ..Page::default()
+        };
+        let text = encode_page(page, node, "debug build");
+        for line in [
+            "corelog_produce_requests_total 3",
+            "corelog_connections 3",
+            "corelog_bad_frames_total{reason=\"crc\"} 2",
+            "corelog_bad_frames_total{reason=\"length\"} 1",
+            "corelog_journal_flush_seconds_bucket{le=\"1.0\"} 1",
+            "corelog_journal_flush_seconds_bucket{le=\"2.5\"} 2",
+            "corelog_journal_flush_seconds_sum 3.0",
+            "corelog_journal_flush_seconds_count 2",
+            "corelog_compaction_dirtiest_percent 90",
+            "corelog_scrub_lag_seconds 2",
+            "corelog_disk_total_bytes 500",
+            "corelog_disk_full 1",
+            "corelog_log_directory_failed 0",
+        ] {
+            assert!(text.lines().any(|it| it == line), "no {line} in\n{text}");
+        }
+        assert_eq!(
+            Vec::from_iter(text.lines().filter(|it| it.contains("shard=\"1\""))),
+            [
+                "corelog_shard_up{shard=\"1\"} 1",
+                "corelog_shard_cpu_seconds_total{shard=\"1\"} 0.0",
+                "corelog_unlisted{shard=\"1\"} 2",
+            ]
+        );
     }
 }
