@@ -85,11 +85,11 @@ fn the_default_report_fits_a_screen_and_answers_three_questions() {
         "How much can it take?",
         "  sync: acknowledged after fsync",
         "    large batches of 1 MiB, ",
-        "    keyed batches of 16 KiB, 100 partitions",
+        "    keyed batches of 16 KiB, 1",
         "  written: ",
         "How long does a record take",
         "  sync",
-        "    keyed batches, 100 partitions",
+        "    keyed batches, 1",
         "What is the limit?",
         "  At sync, the limit is",
     ] {
@@ -104,6 +104,26 @@ fn the_default_report_fits_a_screen_and_answers_three_questions() {
         8,
         "{text}"
     );
+    assert!(is_empty(dir.path()), "files were left behind");
+}
+
+#[test]
+fn a_sweep_measures_each_number_of_shards_beside_the_bare_loop() {
+    let dir = dir();
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let (_, allowed) = status.split_once("Cpus_allowed_list:").unwrap();
+    let core = allowed.trim().split([',', '-', '\n']).next().unwrap();
+    let flags =
+        format!("--sweep-cores 1,3 --cores {core},{core},{core} --duration 3 --format json");
+    let sweep = report_of(&mut bench(dir.path(), &Vec::from_iter(flags.split(' '))));
+    let large = &sweep["curves"][0]["points"];
+    for (point, shards) in [(&large[0], 1), (&large[1], 3)] {
+        assert_eq!(point["shards"], shards);
+        assert!(point["mb_per_s"].as_f64() > Some(0.0), "{point}");
+        assert!(point["bare_loop_mb_per_s"].as_f64() > Some(0.0), "{point}");
+    }
+    let keyed = &sweep["curves"][1]["points"][1]["busiest_shard"];
+    assert_eq!([&keyed["of_shards"], &keyed["partitions"]], [3, 34]);
     assert!(is_empty(dir.path()), "files were left behind");
 }
 

@@ -29,9 +29,9 @@ Ceilings, measured in the same run on the same cores and disk:
   bare loop        receive, CRC-32C, direct write, ack: what a broker could do if partitions,
                    protocol and recovery cost nothing. At `written` it acks when the write
                    completed; at `sync` it flushes a group and acks that. Same frame size,
-                   connections and frames in flight as the producers; same file state as the
-                   broker's segments (batches from 48 KiB) or journal (smaller ones). Slices
-                   of broker and bare loop alternate; medians are shown.
+                   connections (at most four for each) and frames in flight as the producers;
+                   same file state as the broker's segments (batches from 48 KiB) or journal
+                   (smaller ones). Slices of broker and bare loop alternate; medians are shown.
                    Beside `sustained` it writes as much as the broker, and both times include a
                    flush. Beside `steady` it only writes, at the same rate, and fsyncs every 40 ms.
   direct read, send
@@ -126,7 +126,7 @@ pub(crate) struct Args {
     pub(crate) topic: Option<String>,
 
     /// Partitions of the topics created. Default: 1; 8 with --verify, and for a group at least 16. In
-    /// the short report: of the keyed load, by default 100
+    /// the short report: of the keyed load, by default 100, rounded up to a multiple of the shards
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=10_000))]
     pub(crate) partitions: Option<i32>,
 
@@ -149,7 +149,7 @@ pub(crate) struct Args {
     pub(crate) duration: Option<u64>,
 
     /// Producers, each with connections of its own (1 to 2000). Default: 1; in the short report, one
-    /// for each client core
+    /// for each client core, up to 8,192 connections to a broker
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=2000))]
     pub(crate) producers: Option<u16>,
 
@@ -201,6 +201,12 @@ pub(crate) struct Args {
     /// all with --brokers
     #[arg(long, value_name = "CORES")]
     pub(crate) client_cores: Option<CoreChoice>,
+
+    /// Draw the embedded broker's throughput against its cores, beside the bare loop's. Default: 1, 2,
+    /// 4 and so on, up to --cores or half of the physical cores. Each step takes 20 s, or its part
+    /// of --duration
+    #[arg(long, value_name = "N,N,...", num_args = 0.., value_delimiter = ',', value_parser = clap::value_parser!(u16).range(1..=1024), conflicts_with_all = ["brokers", "against", "driver", "full", "verify", "transactions", "probe", "workloads", "topic", "records", "consumers", "rate", "knee", "group", "histograms", "max_p99", "min_rate", "baseline"])]
+    pub(crate) sweep_cores: Option<Vec<u16>>,
 
     /// Verify instead of measuring: produce while two groups consume, and check that no
     /// acknowledged record is lost or duplicated, that order per key is kept, and that processing
@@ -415,7 +421,7 @@ impl Args {
             || self.rate.is_some()
             || self.knee.is_some()
             || self.group.is_some();
-        self.short || !is_full
+        self.short || self.sweep_cores.is_some() || !is_full
     }
 
     pub(crate) fn format(&self) -> Format {
@@ -528,6 +534,8 @@ mod tests {
             &["--against", "a:1", "--min-rate", "5"],
             &["--max-regression", "5"],
             &["--sweep", "5,6"],
+            &["--sweep-cores", "1,0"],
+            &["--sweep-cores", "-b", "a:1"],
             &["--sweep", "5,0", "--workload", "a.yaml"],
             &["--sweep", "5", "--rate", "5", "--workload", "a.yaml"],
             &["--rounds", "2", "--workload", "a.yaml"],

@@ -84,6 +84,7 @@ fn run_command(mut args: Args) -> ExitCode {
     }
     let status = match args.has_rounds() {
         true => run_rounds(&args),
+        false if args.sweep_cores.is_some() => run_core_sweep(&args),
         false => run(&args),
     };
     // A failure is part of the status, unless it came after the measurement.
@@ -228,6 +229,22 @@ fn run_rounds(args: &Args) -> Result<Status> {
     Ok(conclude(args, &outcome))
 }
 
+fn run_core_sweep(args: &Args) -> Result<Status> {
+    let topology = cores::Topology::read(&cores::available());
+    let steps = plan::core_sweep::steps(args, &topology, cores::quota())?;
+    let files = ReportFiles::create(args)?;
+    interrupt::watch()?;
+    let sweep = match run::core_sweep::run(&steps) {
+        Ok(sweep) => sweep,
+        Err(error) => return Err(files.write_failure(args, error)),
+    };
+    show(args, &sweep.to_text(), &sweep)?;
+    files
+        .html
+        .write(|out| Ok(out.write_all(page::of_core_sweep(&sweep).as_bytes())?))?;
+    Ok(conclude(args, &sweep.outcome))
+}
+
 fn run(args: &Args) -> Result<Status> {
     let (cores, thresholds) = (cores::available(), thresholds(args)?);
     if let Some(path) = args.openmessaging_file() {
@@ -239,5 +256,5 @@ fn run(args: &Args) -> Result<Status> {
     let plan = Plan::new(args, &cores)?;
     let files = ReportFiles::create(args)?;
     interrupt::watch()?;
-    files.write(args, &thresholds, run::suite(&plan))
+    files.write(args, &thresholds, run::suite(args, plan))
 }

@@ -1,6 +1,7 @@
 //! The plan of a run: validated arguments and the time budget of each measurement.
 
 pub(crate) mod client_settings;
+pub(crate) mod core_sweep;
 mod group;
 pub(crate) mod openmessaging;
 mod short;
@@ -18,6 +19,7 @@ use corelog_protocol::{Acks, Compression, Durability};
 use corelog_testbed::cores::CoreLayout;
 use corelog_testbed::payload::STAMP;
 use corelog_testbed::quantity::ByteSize;
+use corelog_testbed::shards::ShardCounts;
 
 use crate::args::Args;
 
@@ -57,6 +59,8 @@ pub(crate) struct Plan {
     pub(crate) client_settings: ClientSettings,
     pub(crate) rate: Option<u64>,
     pub(crate) cores: CoreLayout,
+    /// Those of external brokers are known only after [`Plan::for_shards`].
+    pub(crate) shards: ShardCounts,
     pub(crate) data_dir: PathBuf,
     pub(crate) parts: Vec<Part>,
     pub(crate) times: Times,
@@ -68,6 +72,8 @@ pub(crate) struct Plan {
     pub(crate) group: Option<GroupPlan>,
     /// Whether `workloads` are those of the short report.
     pub(crate) is_short: bool,
+    /// Whether this is a step of `--sweep-cores`: the short report without its latencies.
+    pub(crate) is_core_sweep: bool,
     /// Whether each record has a key of its own, by which the producer chooses its partition.
     pub(crate) has_keys: bool,
     /// To be run instead of the full report, each by its own plan.
@@ -167,6 +173,19 @@ impl Times {
 
 impl Plan {
     pub(crate) fn new(args: &Args, available_cores: &[usize]) -> Result<Self> {
+        let (broker, clients) = (args.cores.as_ref(), args.client_cores.as_ref());
+        let cores = match &args.brokers {
+            Some(_) => CoreLayout::without_broker(available_cores, clients),
+            None if args.is_short() || args.openmessaging_file().is_some() => {
+                CoreLayout::halves(available_cores, broker, clients)
+            }
+            // Their loads have one partition by default, which one shard serves.
+            None => CoreLayout::choose(available_cores, broker, clients),
+        }?;
+        Self::on(args, cores)
+    }
+
+    fn on(args: &Args, cores: CoreLayout) -> Result<Self> {
         let record_size = args.record_size.unwrap_or(RECORD_SIZE);
         within(
             "--record-size",
@@ -193,15 +212,6 @@ impl Plan {
                 "--replication-factor must be 1 for {name}, which is measured without replicas"
             );
         }
-        let (broker, clients) = (args.cores.as_ref(), args.client_cores.as_ref());
-        let cores = match &args.brokers {
-            Some(_) => CoreLayout::without_broker(available_cores, clients),
-            None if args.is_short() || args.openmessaging_file().is_some() => {
-                CoreLayout::halves(available_cores, broker, clients)
-            }
-            // Their loads have one partition by default, which one shard serves.
-            None => CoreLayout::choose(available_cores, broker, clients),
-        }?;
         let total = Duration::from_secs(args.duration_s());
         let parts = parts(args, record_size, total);
         let levels = if args.durability.is_some() { 1 } else { 2 };
@@ -231,6 +241,7 @@ impl Plan {
             compression: args.compression.unwrap_or(Compression::None),
             client_settings: args.clients.settings.clone(),
             rate: args.rate,
+            shards: ShardCounts::of_one_broker(cores.broker.len()),
             cores,
             data_dir: args.data_dir.clone(),
             parts,
@@ -244,6 +255,7 @@ impl Plan {
             knee,
             group,
             is_short: args.is_short(),
+            is_core_sweep: args.sweep_cores.is_some(),
             has_keys: false,
             workloads: Vec::new(),
         };
@@ -253,6 +265,16 @@ impl Plan {
             plan.workloads = workload::chosen(args, &plan)?;
         }
         Ok(plan)
+    }
+
+    /// Sizes the short report's loads for these shards, unless the embedded broker has more.
+    pub(crate) fn for_shards(mut self, args: &Args, shards: ShardCounts) -> Self {
+        if self.is_short && shards > self.shards {
+            self.shards = shards;
+            self.workloads.clear();
+            self.workloads = short::workloads(args, &self);
+        }
+        self
     }
 
     /// The parts to run on a topic with a fixed durability. Parts that differ only in durability
@@ -441,6 +463,28 @@ mod tests {
         let slice = many.parts[0].slice;
         assert!(slice.records * 1024 <= SLICE_BYTES);
         assert!(slice.records * u64::from(many.parts[0].slices) >= 50_000_000);
+    }
+
+    #[test]
+    fn the_short_report_gives_every_shard_as_many_partitions_and_bounds_the_connections() {
+        let loads = |flags: &[&str], brokers: usize, shards| {
+            let args =
+                Args::try_parse_from([&["corelog-bench", "-b", "a:1"], flags].concat()).unwrap();
+            let shards = ShardCounts {
+                total: brokers * shards,
+                of_largest_broker: shards,
+            };
+            let plan = Plan::new(&args, &Vec::from_iter(0..192)).unwrap();
+            let loads = plan.for_shards(&args, shards).workloads.into_iter();
+            Vec::from_iter(loads.map(|it| (it.plan.partitions, it.plan.producers)))
+        };
+        let (one, all) = (["--client-cores", "1"], ["--client-cores", "192"]);
+        assert_eq!(loads(&one, 0, 0), [(16, 1), (100, 1)]);
+        assert_eq!(loads(&one, 1, 2), [(16, 1), (100, 1)]);
+        assert_eq!(loads(&one, 1, 32), [(32, 1), (128, 1)]);
+        assert_eq!(loads(&all, 3, 192), [(576, 42), (576, 42)]);
+        let stated = ["--client-cores=1", "--partitions=7", "--producers=99"];
+        assert_eq!(loads(&stated, 1, 192), [(192, 99), (7, 99)]);
     }
 
     #[test]

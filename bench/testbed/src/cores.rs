@@ -9,6 +9,7 @@ use std::str::FromStr;
 use anyhow::{Result, bail, ensure};
 use core_affinity::CoreId;
 use corelog_collections::DynSort;
+pub use corelog_runtime::Topology;
 
 /// `--cores` and `--client-cores`: `2` asks for two cores, `0,2-3` or `1,` names them. A core that
 /// is named twice runs two threads.
@@ -115,6 +116,7 @@ impl CoreLayout {
     }
 
     /// Like [`choose`](Self::choose), but broker and clients get half of the cores each by default.
+    /// A broker with many cores leaves their sibling threads idle, as it does by its own default.
     pub fn halves(
         available: &[usize],
         broker: Option<&CoreChoice>,
@@ -122,7 +124,7 @@ impl CoreLayout {
     ) -> Result<Self> {
         match broker {
             Some(_) => Self::choose(available, broker, clients),
-            None => Self::halves_of(available, &usable(available), clients),
+            None => Self::halves_of(available, &usable(available), clients, &Topology::read),
         }
     }
 
@@ -130,6 +132,7 @@ impl CoreLayout {
         available: &[usize],
         usable: &[usize],
         clients: Option<&CoreChoice>,
+        topology_of: &dyn Fn(&[usize]) -> Topology,
     ) -> Result<Self> {
         let half = (usable.len() / 2).max(1);
         let taken = match clients {
@@ -138,7 +141,13 @@ impl CoreLayout {
             Some(CoreChoice::Named(named)) => named,
         };
         let free = usable.iter().filter(|core| !taken.contains(core));
-        let broker = CoreChoice::named(free.take(half));
+        let mut broker = Vec::from_iter(free.take(half).copied());
+        broker.dyn_sort();
+        let topology = topology_of(&broker);
+        if topology.has_many_cores() {
+            broker = topology.first_cpus();
+        }
+        let broker = CoreChoice::named(&broker);
         let rest = CoreChoice::named(taken);
         Self::choose(available, broker.as_ref(), clients.or(rest.as_ref()))
     }
@@ -227,17 +236,14 @@ pub fn available() -> Vec<usize> {
 /// As many of the `available` cores as a container's CPU quota pays for. The hyperthreads of one
 /// physical core follow each other, so that broker and clients do not share one.
 fn usable(available: &[usize]) -> Vec<usize> {
-    let with_sibling = |&core: &usize| (first_sibling(core).unwrap_or(core), core);
-    let mut cores = Vec::from_iter(available.iter().map(with_sibling));
-    cores.dyn_sort_by_key(|(sibling, _)| *sibling);
-    cores.truncate(std::thread::available_parallelism().map_or(usize::MAX, usize::from));
-    cores.into_iter().map(|(_, core)| core).collect()
+    let mut cores = Topology::read(available).cores().concat();
+    cores.truncate(quota());
+    cores
 }
 
-fn first_sibling(core: usize) -> Option<usize> {
-    let path = format!("/sys/devices/system/cpu/cpu{core}/topology/thread_siblings_list");
-    let siblings = std::fs::read_to_string(path).ok()?;
-    siblings.trim().split([',', '-']).next()?.parse().ok()
+/// How many CPUs this process can keep busy.
+pub fn quota() -> usize {
+    std::thread::available_parallelism().map_or(usize::MAX, usize::from)
 }
 
 /// Keeps the calling thread on one core; does nothing for `None`.
@@ -285,20 +291,21 @@ mod tests {
     fn broker_and_clients_get_half_of_the_physical_cores_each() {
         let available = Vec::from_iter(0..32);
         let usable = Vec::from_iter((0..16).flat_map(|core| [core, core + 16]));
+        let topology_of = |cpus: &[usize]| Topology::new(cpus, &|cpu| (0, cpu % 16));
         let halves = |clients: Option<CoreChoice>| {
-            CoreLayout::halves_of(&available, &usable, clients.as_ref())
+            CoreLayout::halves_of(&available, &usable, clients.as_ref(), &topology_of)
                 .unwrap()
                 .to_string()
         };
         assert_eq!(
             halves(None),
-            "broker on cores 0-7,16-23, clients on cores 8-15,24-31"
+            "broker on cores 0-7, clients on cores 8-15,24-31"
         );
         assert_eq!(
             halves(choice("0-27")),
             "broker on cores 28-31, clients on cores 0-27"
         );
-        let alone = CoreLayout::halves_of(&[0], &[0], None).unwrap();
+        let alone = CoreLayout::halves_of(&[0], &[0], None, &topology_of).unwrap();
         assert_eq!(alone.to_string(), "broker on core 0, clients not pinned");
     }
 

@@ -14,5 +14,6 @@ pub mod quantity;
 pub mod replication;
 pub mod scratch;
 pub mod security;
+pub mod shards;
 pub mod throttling;
 pub mod topics;

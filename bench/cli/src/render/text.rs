@@ -1,5 +1,6 @@
 //! The text report.
 
+pub(super) mod core_sweep;
 mod group;
 mod openmessaging;
 pub(super) mod short;

@@ -1,6 +1,7 @@
 //! The results of a run as plain data, rendered as text, JSON or HTML.
 
 pub(crate) mod clients;
+pub(crate) mod core_sweep;
 mod durability_name;
 pub(crate) mod merge;
 pub(crate) mod openmessaging;
@@ -21,6 +22,7 @@ use corelog_testbed::cpu_time::CpuTime;
 use corelog_testbed::latency::{Distribution, Latencies, LatencySummary, Micros};
 use corelog_testbed::machine::{Machine, STEAL_WORTH_SAYING, busy_warnings};
 use corelog_testbed::replication::Replication;
+use corelog_testbed::shards::BusiestShard;
 use serde::{Deserialize, Serialize};
 
 use crate::plan::workload::Kind;
@@ -187,6 +189,9 @@ pub(crate) struct Throughput {
     /// The short report only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) limit: Option<Limit>,
+    /// The short report only, with several shards and in Corelog's protocol.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) busiest_shard: Option<BusiestShard>,
     pub(crate) ceiling: Option<RateCeiling>,
     /// From `send` to the acknowledgement, under full load; producing only.
     pub(crate) acknowledged_after: Option<LatencySummary>,
@@ -221,6 +226,7 @@ impl Throughput {
             measured_s: None,
             disk_bytes_per_byte: None,
             limit: None,
+            busiest_shard: None,
             ceiling: None,
             acknowledged_after: None,
             busy: None,

@@ -1,5 +1,6 @@
 //! Carries out a plan against brokers, and returns results.
 
+pub(crate) mod core_sweep;
 mod observation;
 mod openmessaging;
 pub(crate) mod probe;
@@ -11,10 +12,14 @@ pub(crate) mod transactions;
 
 use anyhow::Result;
 use corelog_bench_load::servers::Servers;
+use corelog_bench_load::workload::clients;
+use corelog_bench_load::workload::session::Session;
 use corelog_embedded::{Embedded, Options};
 use corelog_testbed::interrupt;
 use corelog_testbed::scratch::Scratch;
+use corelog_testbed::shards::ShardCounts;
 
+use crate::args::Args;
 use crate::plan::Plan;
 use crate::plan::openmessaging::OpenMessagingPlan;
 use crate::results::Report;
@@ -24,7 +29,15 @@ pub(crate) use corelog_bench_load::workload::tracker::RecordsLost;
 pub(crate) use observation::command_line;
 pub(crate) use setup::set_up;
 
-pub(crate) fn suite(plan: &Plan) -> Result<Report> {
+/// The embedded broker's data directory, within the run's.
+const BROKER_DIR: &str = "broker";
+
+pub(crate) fn suite(args: &Args, plan: Plan) -> Result<Report> {
+    let shards = match &plan.brokers {
+        Some(brokers) => shard_counts(&plan, brokers)?,
+        None => plan.shards,
+    };
+    let plan = &plan.for_shards(args, shards);
     on_brokers(plan, plan.needs_retention(), |servers, scratch| {
         Suite::new(plan, servers, scratch).run()
     })
@@ -34,6 +47,15 @@ pub(crate) fn openmessaging(plan: &OpenMessagingPlan) -> Result<Report> {
     on_brokers(&plan.base, true, |servers, scratch| {
         openmessaging::run(plan, servers, scratch)
     })
+}
+
+/// Asks the brokers only if the plan's loads depend on the answer.
+fn shard_counts(plan: &Plan, servers: &Servers) -> Result<ShardCounts> {
+    if !plan.is_short {
+        return Ok(ShardCounts::default());
+    }
+    let session = Session::new(plan.session_options(), servers.clone());
+    clients::run_one(&plan.cores, || session.shard_counts())
 }
 
 /// Measures the plan's brokers, or an embedded one whose files it removes afterwards.
@@ -47,10 +69,19 @@ fn on_brokers(
     }
     let scratch = Scratch::create(&plan.data_dir)?;
     interrupt::remove_at_exit(scratch.path());
-    let mut options = Options::new(scratch.join("broker"), plan.cores.broker.clone());
+    on_embedded(plan, &scratch, needs_retention, measure)
+}
+
+fn on_embedded(
+    plan: &Plan,
+    scratch: &Scratch,
+    needs_retention: bool,
+    measure: impl FnOnce(Servers, Option<&Scratch>) -> Result<Report>,
+) -> Result<Report> {
+    let mut options = Options::new(scratch.join(BROKER_DIR), plan.cores.broker.clone());
     options.needs_retention = needs_retention;
     let broker = Embedded::start(options)?;
-    let report = measure(Servers::Native(broker.servers()), Some(&scratch));
+    let report = measure(Servers::Native(broker.servers()), Some(scratch));
     let figures = broker.figures();
     // Stop the broker before its directory is removed, even if the run failed.
     let stopped = broker.stop();

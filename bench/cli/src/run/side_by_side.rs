@@ -15,9 +15,10 @@ use corelog_testbed::cores::{self, CoreChoice};
 use corelog_testbed::interrupt;
 use corelog_testbed::machine::Machine;
 use corelog_testbed::scratch::Scratch;
+use corelog_testbed::shards::ShardCounts;
 
-use super::openmessaging;
 use super::suite::Suite;
+use super::{BROKER_DIR, openmessaging, shard_counts};
 use crate::args::Args;
 use crate::plan::Plan;
 use crate::plan::openmessaging::OpenMessagingPlan;
@@ -62,7 +63,7 @@ pub(crate) fn run(args: &Args) -> Result<Rounds> {
     let plan = Plan::new(args, &cores::available())?;
     let scratch = Scratch::create(&plan.data_dir)?;
     interrupt::remove_at_exit(scratch.path());
-    let mut options = Options::new(scratch.join("broker"), plan.cores.broker.clone());
+    let mut options = Options::new(scratch.join(BROKER_DIR), plan.cores.broker.clone());
     options.serves_kafka = args.against == Some(Against::OwnKafkaPort) || shares_kafka_client(args);
     options.needs_retention = plan.needs_retention() || args.openmessaging_file().is_some();
     let broker = Embedded::start(options)?;
@@ -161,21 +162,29 @@ impl Target {
     }
 
     /// Fails if this target does not respond, or does not support the measurements.
-    fn check(&self, rate: Option<u64>) -> Result<()> {
+    fn check(&self, rate: Option<u64>) -> Result<ShardCounts> {
         let args = &Args {
             rate,
             ..self.args.clone()
         };
         let (cores, servers) = (cores::available(), self.servers.clone());
         let Some(path) = args.openmessaging_file() else {
-            return Suite::new(&Plan::new(args, &cores)?, servers, None).check();
+            let plan = Plan::new(args, &cores)?;
+            Suite::new(&plan, servers, None).check()?;
+            return shard_counts(&plan, &self.servers);
         };
         let plan = OpenMessagingPlan::new(args, path, &cores)?.base;
         let session = Session::new(plan.session_options(), servers);
-        clients::run_one(&plan.cores, || session.existing_topic()).map(drop)
+        clients::run_one(&plan.cores, || session.existing_topic())?;
+        Ok(ShardCounts::default())
     }
 
-    fn measure(&self, rate: Option<u64>, scratch: Option<&Scratch>) -> Result<Report> {
+    fn measure(
+        &self,
+        rate: Option<u64>,
+        shards: ShardCounts,
+        scratch: Option<&Scratch>,
+    ) -> Result<Report> {
         if let Some(scratch) = scratch {
             scratch.settle()?;
         }
@@ -189,7 +198,8 @@ impl Target {
             let plan = OpenMessagingPlan::new(args, path, &cores)?;
             return openmessaging::run(&plan, servers, own_scratch);
         }
-        let mut report = Suite::new(&Plan::new(args, &cores)?, servers, None).run()?;
+        let plan = Plan::new(args, &cores)?.for_shards(args, shards);
+        let mut report = Suite::new(&plan, servers, None).run()?;
         if let Some(scratch) = own_scratch {
             report.machine = Machine::observe(Some(scratch.path()));
         }
@@ -203,9 +213,12 @@ fn run_in_turn(
     rates: &[Option<u64>],
     scratch: Option<&Scratch>,
 ) -> Result<Rounds> {
+    // All targets get the load of the one with the most shards.
+    let mut shards = ShardCounts::default();
     for target in targets {
         let checked = target.check(rates[0]);
-        checked.with_context(|| format!("nothing was measured: {}", target.name))?;
+        shards =
+            shards.max(checked.with_context(|| format!("nothing was measured: {}", target.name))?);
     }
     let (mut reports, mut ending) = (Vec::new(), Outcome::default());
     for (index, rate) in rates.iter().enumerate() {
@@ -213,7 +226,7 @@ fn run_in_turn(
             eprintln!("Round {} of {}", index + 1, rates.len());
         }
         // Alternate the order (A B, B A, …), so that carry-over effects hit both equally.
-        let round = run_round(targets, index % targets.len(), *rate, scratch);
+        let round = run_round(targets, index % targets.len(), *rate, shards, scratch);
         let reports_failure = round.iter().flatten().any(Report::has_failed);
         if interrupt::requested() && !reports_failure {
             ending.add_early_end(&format!("{index} of {} rounds were completed", rates.len()));
@@ -249,6 +262,7 @@ fn run_round(
     targets: &[Target],
     first: usize,
     rate: Option<u64>,
+    shards: ShardCounts,
     scratch: Option<&Scratch>,
 ) -> Result<Vec<Report>> {
     let mut reports = Vec::new();
@@ -256,7 +270,7 @@ fn run_round(
         ensure!(!interrupt::requested(), "interrupted");
         reports.push(
             target
-                .measure(rate, scratch)
+                .measure(rate, shards, scratch)
                 .with_context(|| target.name.clone())?,
         );
     }

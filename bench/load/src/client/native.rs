@@ -12,6 +12,7 @@ use corelog_client::{
 use corelog_testbed::latency::Latencies;
 use corelog_testbed::payload::KEY;
 use corelog_testbed::replication::Replication;
+use corelog_testbed::shards::{BusiestShard, ShardCounts};
 use corelog_testbed::topics;
 use futures_util::future::join;
 
@@ -265,6 +266,20 @@ impl NativeAdmin {
 
     pub(crate) async fn replication(&self, topic: &str) -> Result<Replication> {
         Replication::of_topic(&self.0, topic).await
+    }
+
+    pub(crate) async fn shard_counts(&self) -> Result<ShardCounts> {
+        let counts = ShardCounts::of_cluster(&self.0).await;
+        counts.context("cannot count the brokers' shards")
+    }
+
+    pub(crate) async fn busiest_shard(
+        &self,
+        topic: &str,
+        records: &[u64],
+    ) -> Result<Option<BusiestShard>> {
+        let busiest = BusiestShard::of_topic(&self.0, topic, records).await;
+        busiest.with_context(|| format!("cannot find the busiest shard of topic {topic}"))
     }
 
     pub(crate) async fn ping(&self) -> Result<()> {

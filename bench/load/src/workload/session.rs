@@ -12,6 +12,7 @@ use corelog_client::{ClientConfig, GroupConsumer, TopicPartition};
 use corelog_protocol::{Acks, Compression, Durability, PartitionIndex};
 use corelog_testbed::cores::CoreLayout;
 use corelog_testbed::replication::Replication;
+use corelog_testbed::shards::{BusiestShard, ShardCounts};
 use corelog_testbed::{interrupt, leftovers, machine};
 use futures_util::future::{LocalBoxFuture, join_all};
 
@@ -156,18 +157,26 @@ impl Session {
     }
 
     /// Raises the limit of open files for this many clients, and fails if the hard limit is too low.
-    pub fn ensure_open_files(&self, clients: usize, what: &str, remedy: &str) -> Result<()> {
+    /// In Corelog's protocol, each client connects to as many `shards`.
+    pub fn ensure_open_files(
+        &self,
+        clients: usize,
+        shards: usize,
+        what: &str,
+        remedy: &str,
+    ) -> Result<()> {
         /// For everything but the clients.
         const OTHER_FILES: u64 = 256;
         let limit = machine::raise_open_files_limit();
         let limit = limit.context("cannot raise the limit of open files")?;
         // A client may keep its bootstrap connection, and librdkafka has pipes for its threads.
-        let of_client: u64 = match self.servers.plain_streams() {
+        let native = 1 + shards.max(1) as u64;
+        let of_client = match self.servers.plain_streams() {
             Some(_) => 1,
-            None if self.servers.are_native() => 2,
+            None if self.servers.are_native() => native,
             None => 7,
         };
-        let of_broker = if self.options.is_embedded { 2 } else { 0 };
+        let of_broker = if self.options.is_embedded { native } else { 0 };
         let needed = (clients as u64)
             .saturating_mul(of_client + of_broker)
             .saturating_add(OTHER_FILES);
@@ -177,6 +186,41 @@ impl Session {
              `ulimit -n {needed}`, or {remedy}"
         );
         Ok(())
+    }
+
+    /// This may be the first request, so its timeout is short.
+    pub fn shard_counts(&self) -> LocalBoxFuture<'_, Result<ShardCounts>> {
+        Box::pin(async move {
+            if !self.servers.are_native() {
+                return Ok(ShardCounts::default());
+            }
+            NativeAdmin::new(self.config(), FIRST_CONTACT)
+                .await?
+                .shard_counts()
+                .await
+        })
+    }
+
+    /// `written` has all partitions of the topic, in order. A failure does not end the run.
+    pub fn busiest_shard<'a>(
+        &'a self,
+        topic: &'a Topic,
+        written: &'a [OffsetRange],
+    ) -> LocalBoxFuture<'a, Option<BusiestShard>> {
+        Box::pin(async move {
+            if !self.servers.are_native() || interrupt::requested() {
+                return None;
+            }
+            let records = Vec::from_iter(written.iter().map(OffsetRange::length));
+            let busiest = async {
+                let admin = NativeAdmin::new(self.config(), FIRST_CONTACT).await?;
+                admin.busiest_shard(&topic.name, &records).await
+            };
+            busiest
+                .await
+                .inspect_err(|error| tracing::warn!("{error:#}"))
+                .ok()?
+        })
     }
 
     /// Of the run's first topic.

@@ -9,6 +9,7 @@ mod axis;
 mod bars;
 mod chart;
 mod contest;
+mod core_sweep;
 mod curves;
 mod data;
 mod dips;
@@ -23,6 +24,7 @@ mod sweep;
 mod time_line;
 mod words;
 
+pub(crate) use core_sweep::page as of_core_sweep;
 pub(crate) use data::runs_in;
 pub(crate) use failure::page as of_failure;
 pub(crate) use run::page;

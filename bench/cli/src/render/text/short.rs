@@ -156,8 +156,26 @@ fn seconds(measured_s: Option<f64>) -> String {
         .unwrap_or_default()
 }
 
-/// Names the limits of the rows at the leading durability.
+/// Names the limits of the rows at the leading durability, and the busiest shard of any row.
 pub(in crate::render) fn limit_sentence(report: &Report) -> Option<String> {
+    Some(limits(report)? + &busiest_shard(report).unwrap_or_default())
+}
+
+fn busiest_shard(report: &Report) -> Option<String> {
+    let rows = report.sustained.iter();
+    let rows = rows.filter_map(|it| it.busiest_shard.zip(it.what.label.workload.as_ref()));
+    let (busiest, load) = rows.max_by(|a, b| a.0.times_mean.total_cmp(&b.0.times_mean))?;
+    Some(format!(
+        " The busiest of {} shards was shard {} of broker {}: it led {} of the {load}, and took {:.2} times the mean.",
+        busiest.of_shards,
+        busiest.shard,
+        busiest.broker,
+        counted(busiest.partitions, "partition"),
+        busiest.times_mean
+    ))
+}
+
+fn limits(report: &Report) -> Option<String> {
     let durability = report.sustained.first()?.what.label.durability?;
     let rows = report.sustained.iter();
     let rows = rows.filter(|it| it.what.label.durability == Some(durability));
@@ -176,7 +194,7 @@ pub(in crate::render) fn limit_sentence(report: &Report) -> Option<String> {
     ))
 }
 
-fn cause(limit: Limit) -> String {
+pub(super) fn cause(limit: Limit) -> String {
     match limit {
         Limit::DiskBandwidth { share } => format!(
             "the disk's bandwidth (the broker writes {} of what a bare write loop does)",

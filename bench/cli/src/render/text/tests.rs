@@ -83,6 +83,7 @@ pub(in crate::render) fn report() -> Report {
             measured_s: None,
             disk_bytes_per_byte: None,
             limit: None,
+            busiest_shard: None,
             records_per_s: 732_421.0,
             ceiling: Some(RateCeiling::new("bare loop", 1_000.0, 750.0)),
             acknowledged_after: Some(latency(900.0)),

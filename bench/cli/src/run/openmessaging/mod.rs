@@ -70,6 +70,7 @@ pub(super) fn run(
     let clients = (load.producers() * 3 / 2 + load.consumers()).div_ceil(plan.share.of);
     session.ensure_open_files(
         clients,
+        1,
         "producers and consumers",
         "divide the workload with --share",
     )?;

@@ -8,21 +8,44 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use corelog_bench_load::ceilings::{Served, Transfer};
+use corelog_bench_load::workload::clients;
 use corelog_bench_load::workload::consume::OffsetRange;
+use corelog_bench_load::workload::produce::Produced;
 use corelog_bench_load::workload::session::Topic;
 use corelog_testbed::interrupt;
 use corelog_testbed::latency::Latencies;
 use corelog_testbed::machine::disk_bytes_written;
 use corelog_testbed::quantity::Thousands;
+use corelog_testbed::shards::BusiestShard;
 
 use super::slice::{Slice, span};
-use super::steady::RETENTION_BYTES;
 use super::{Measurements, Suite};
 use crate::plan::{self, Part, SLICE_BYTES};
 use crate::results::{Activity, Busy, Throughput};
 
 /// Less than any partition retains.
 const SAMPLE_BYTES: usize = 64 << 10;
+
+/// The short report retains this much of its load. A segment is a quarter of what a partition
+/// retains, so a partition rolls about once a second however fast the disk is.
+const RETAINED_TIME: Duration = Duration::from_secs(4);
+
+/// A topic that has had its warm-up.
+struct WarmTopic {
+    topic: Topic,
+    /// Its ends before the warm-up.
+    before: Vec<OffsetRange>,
+    sent: u64,
+}
+
+/// What a full-speed slice shows beside its rate.
+struct Details {
+    /// Of any producer.
+    longest_pause: Duration,
+    /// What the embedded broker wrote to a disk.
+    disk_bytes: Option<u64>,
+    busiest_shard: Option<BusiestShard>,
+}
 
 /// A finished run, whose topic the caller deletes.
 pub(super) struct FullSpeed {
@@ -71,20 +94,19 @@ impl Suite<'_> {
             includes_flush: self.session.servers().are_local(),
             ..part.clone()
         };
-        let retention = RETENTION_BYTES / usize::try_from(self.plan.partitions)?;
-        self.session.set_retention(Some(retention));
-        let topic = self.topic(part.durability, self.plan.partitions)?;
-        self.session.set_retention(None);
+        let warm = self.warm_topic(&part)?;
         let batch_bytes = part.batch_size.0;
         let what = self.row(Some(part.durability), Activity::Sustained { batch_bytes });
-        let (slice, longest_pause, disk_bytes) = self.full_speed_slice(&part, &topic, &what)?;
+        let (slice, details) = self.full_speed_slice(&part, &warm, &what)?;
+        let topic = warm.topic;
         let sample = limited_to(&part, SAMPLE_BYTES.div_ceil(self.plan.record_size) as u64);
         self.produce_slice(&sample, &topic, 1, &mut Latencies::new())?;
         let (records, bytes) = (slice.records, slice.transfer.bytes.max(1));
         let (clients_busy, busiest) = (slice.observed.own_busy, slice.observed.busiest);
         let mut figure = self.figure(what, &[slice], |_| None);
-        figure.longest_pause_us = Some(longest_pause.as_secs_f64() * 1e6);
-        figure.disk_bytes_per_byte = disk_bytes.map(|it| it as f64 / bytes as f64);
+        figure.longest_pause_us = Some(details.longest_pause.as_secs_f64() * 1e6);
+        figure.busiest_shard = details.busiest_shard;
+        figure.disk_bytes_per_byte = details.disk_bytes.map(|it| it as f64 / bytes as f64);
         Ok(Some(FullSpeed {
             figure,
             records,
@@ -95,15 +117,48 @@ impl Suite<'_> {
         }))
     }
 
-    /// Also returns the longest pause of any producer, and what the embedded broker wrote to a disk.
+    /// Starts again with larger segments for as long as the warm-up is too fast for them.
+    fn warm_topic(&mut self, part: &Part) -> Result<WarmTopic> {
+        loop {
+            let retention = self.retained_bytes / usize::try_from(self.plan.partitions)?;
+            self.session.set_retention(Some(retention));
+            let topic = self.topic(part.durability, self.plan.partitions)?;
+            self.session.set_retention(None);
+            let before = self.ends(&topic)?;
+            let warmed_up = self.warm_up(part, &topic)?;
+            let Some(bytes) = self.larger_retention(&warmed_up)? else {
+                let sent = warmed_up.iter().map(|it| it.sent).sum();
+                return Ok(WarmTopic {
+                    topic,
+                    before,
+                    sent,
+                });
+            };
+            self.retained_bytes = bytes;
+            self.delete(&topic)?;
+        }
+    }
+
+    fn larger_retention(&self, warmed_up: &[Produced]) -> Result<Option<usize>> {
+        let records: u64 = warmed_up.iter().map(|it| it.sent).sum();
+        let transfer = Transfer {
+            bytes: records * self.plan.record_size as u64,
+            elapsed: span(warmed_up.iter().map(|it| (it.started, it.ended))),
+        };
+        let larger = |budget| raised_retention(self.retained_bytes, transfer, budget);
+        if !self.plan.is_short || interrupt::requested() || larger(u64::MAX).is_none() {
+            return Ok(None);
+        }
+        Ok(self.disk_budget()?.and_then(larger))
+    }
+
     fn full_speed_slice(
         &self,
         part: &Part,
-        topic: &Topic,
+        warm: &WarmTopic,
         what: &str,
-    ) -> Result<(Slice, Duration, Option<u64>)> {
-        let before = self.ends(topic)?;
-        let warmed_up = self.warm_up(part, topic)?;
+    ) -> Result<(Slice, Details)> {
+        let topic = &warm.topic;
         self.flush_for(part)?;
         self.progress.step(what, part.slice.expected());
         let written_before = self.scratch.and_then(|_| disk_bytes_written());
@@ -116,8 +171,8 @@ impl Suite<'_> {
         let disk_bytes = disk_bytes
             .map(|(before, after)| after - before)
             .filter(|it| *it > 0);
-        let sent: u64 = produced.iter().chain(&warmed_up).map(|it| it.sent).sum();
-        let ranges = self.written_since(&before, sent)?;
+        let sent = warm.sent + produced.iter().map(|it| it.sent).sum::<u64>();
+        let ranges = self.written_since(&warm.before, sent)?;
         let appended: u64 = ranges.iter().map(OffsetRange::length).sum();
         ensure!(
             appended >= sent || interrupt::requested(),
@@ -130,7 +185,17 @@ impl Suite<'_> {
         };
         let slice = Slice::of_producers(records, transfer, observed);
         let longest_pause = produced.iter().map(|it| it.longest_pause).max();
-        Ok((slice, longest_pause.unwrap_or_default(), disk_bytes))
+        let (session, ranges) = (&self.session, &ranges);
+        let busiest = || async move { Ok(session.busiest_shard(topic, ranges).await) };
+        let details = Details {
+            longest_pause: longest_pause.unwrap_or_default(),
+            disk_bytes,
+            busiest_shard: match self.plan.is_short {
+                true => clients::run_one(&self.plan.cores, busiest)?,
+                false => None,
+            },
+        };
+        Ok((slice, details))
     }
 
     /// Writes and flushes as many records, in files of [`SLICE_BYTES`] whose deletion is not timed.
@@ -150,6 +215,13 @@ impl Suite<'_> {
     }
 }
 
+/// A power of two, so that a similar speed changes nothing.
+fn raised_retention(retained: usize, load: Transfer, disk_budget: u64) -> Option<usize> {
+    let wanted = (load.mb_per_s() * 1e6 * RETAINED_TIME.as_secs_f64()) as u64;
+    let raised = usize::try_from(1_u64 << wanted.min(disk_budget).checked_ilog2()?).ok()?;
+    (raised > retained).then_some(raised)
+}
+
 fn limited_to(part: &Part, records: u64) -> Part {
     Part {
         slice: plan::Slice {
@@ -158,5 +230,26 @@ fn limited_to(part: &Part, records: u64) -> Part {
         },
         warm_up: Duration::ZERO,
         ..part.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fast_disk_retains_more_if_it_has_the_space() {
+        let raised_gib = |mb_per_s: u64, budget_gib: u64| {
+            let load = Transfer {
+                bytes: mb_per_s * 1_000_000,
+                elapsed: Duration::from_secs(1),
+            };
+            raised_retention(1 << 30, load, budget_gib << 30).map(|it| it >> 30)
+        };
+        assert_eq!(raised_gib(0, 500), None);
+        assert_eq!(raised_gib(500, 500), None);
+        assert_eq!(raised_gib(10_000, 500), Some(32));
+        assert_eq!(raised_gib(10_000, 5), Some(4));
+        assert_eq!(raised_gib(10_000, 1), None);
     }
 }

@@ -34,6 +34,10 @@ const LONGEST_WAYS: Duration = Duration::from_secs(1);
 /// Minimum round trips per measurement. A lower rate would not change their latency.
 const FEWEST_WAYS: u32 = 400;
 
+/// The bare loop has a thread and frame buffers for each connection, so it cannot connect each
+/// producer to every core of a large broker. A producer's own buffer fills only a few connections.
+const CONNECTIONS_OF_PRODUCER: usize = 4;
+
 /// By how much the broker extends a segment at a time, at most.
 const SEGMENT_STEP: u64 = 16 << 20;
 
@@ -160,10 +164,12 @@ impl Suite<'_> {
         };
         let cores = &self.plan.cores;
         let bytes = part.batch_size.0.max(self.plan.record_size);
-        let frames = Frames::new(bytes, IN_FLIGHT, self.plan.producers);
+        let (producers, servers) = (self.plan.producers, cores.broker.len().max(1));
+        let connections = producers.min((CONNECTIONS_OF_PRODUCER * producers).div_ceil(servers));
+        let frames = Frames::new(bytes, IN_FLIGHT, connections);
         let name = |core: usize| format!("segment-{core}");
         let mut targets = Vec::new();
-        for core in 0..cores.broker.len().max(1) {
+        for core in 0..servers {
             targets.push(if bytes < corelog_embedded::journal_bypass_bytes() {
                 Target::zero_filled(&self.zero_filled[core])
             } else {
@@ -172,8 +178,13 @@ impl Suite<'_> {
             });
         }
         let limit = match part.slice.time {
-            Some(_) => SLICE_BYTES,
-            None => part.slice.records * self.plan.record_size as u64,
+            Some(_) if !self.plan.is_short => SLICE_BYTES,
+            // Many cores would write one slice in a fraction of a second.
+            Some(_) if !self.plan.is_core_sweep => {
+                let budget = self.disk_budget()?.unwrap_or(0);
+                budget.clamp(SLICE_BYTES, SLICE_BYTES * servers as u64)
+            }
+            _ => part.slice.records * self.plan.record_size as u64,
         };
         scratch.settle()?;
         self.progress.step(
@@ -191,7 +202,7 @@ impl Suite<'_> {
             self.read_loop_slice(part, &file, length, part.slice.longest() / 4)?;
         }
         drop((file, targets));
-        for core in 0..cores.broker.len().max(1) {
+        for core in 0..servers {
             scratch.remove_file(&name(core))?;
         }
         Ok((part.durability != Durability::Memory).then_some(served))

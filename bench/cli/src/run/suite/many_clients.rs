@@ -22,11 +22,13 @@ const SATURATED: f64 = 0.95;
 
 impl Suite<'_> {
     pub(super) fn check_open_files(&self, workload: &Workload) -> Result<()> {
-        if workload.kind != Kind::ManyClients {
+        let is_wide = self.plan.is_short && self.session.servers().are_native();
+        if workload.kind != Kind::ManyClients && !is_wide {
             return Ok(());
         }
         let checked = self.session.ensure_open_files(
             workload.plan.producers,
+            if is_wide { self.plan.shards.total } else { 1 },
             "producers",
             "lower --producers",
         );

@@ -59,6 +59,8 @@ pub(crate) struct Suite<'a> {
     /// One for each of the broker's cores.
     zero_filled: Vec<ZeroFilled>,
     ceilings: Option<Ceilings>,
+    /// What the partitions of a topic with retention keep together.
+    retained_bytes: usize,
     verdict: Verdict,
     /// How fast every slice was read back.
     read_back: Vec<Slice>,
@@ -92,6 +94,7 @@ impl<'a> Suite<'a> {
             existing: None,
             zero_filled: Vec::new(),
             ceilings: None,
+            retained_bytes: steady::RETENTION_BYTES,
             verdict: Verdict::default(),
             read_back: Vec::new(),
             read_loop: Vec::new(),
@@ -285,7 +288,8 @@ fn durabilities(parts: &[Part]) -> Vec<Durability> {
 fn planned(plan: &Plan) -> Duration {
     if plan.is_short {
         let time = |it: &Plan| {
-            let each = it.parts[0].slice.expected() + it.parts[0].warm_up + it.times.latency;
+            let latency = it.times.latency * u32::from(!it.is_core_sweep);
+            let each = it.parts[0].slice.expected() + it.parts[0].warm_up + latency;
             (each + it.times.ceiling / 2) * it.parts.len() as u32
         };
         return plan.workloads.iter().map(|it| time(&it.plan)).sum();

@@ -7,6 +7,7 @@ use corelog_collections::DynSort;
 use corelog_protocol::Durability;
 use corelog_testbed::interrupt;
 use corelog_testbed::quantity::Thousands;
+use corelog_testbed::scratch::free_space;
 use corelog_testbed::throttling::Throttling;
 
 use super::{Measurements, Suite};
@@ -70,6 +71,11 @@ impl Suite<'_> {
             }
             let records_per_s = run.figure.records_per_s;
             figures.sustained.push(run.figure);
+            if plan.is_core_sweep {
+                // Each producer stops at its own part of the records.
+                lacks_space |= run.records >= part.slice.records / 10 * 9;
+                continue;
+            }
             if records_per_s / 2.0 * plan.times.latency.as_secs_f64() <= part.slice.records as f64 {
                 self.measure_at_half(part, records_per_s, figures)?;
             } else {
@@ -77,15 +83,22 @@ impl Suite<'_> {
             }
         }
         self.plan = whole;
-        if counted > 0 {
+        if counted > 0 && !whole.is_core_sweep {
             let counted = Thousands(counted);
             figures.notes.push(format!(
                 "Another {counted}, at full speed, were counted by their offsets and not read back."
             ));
         }
         if lacks_space {
-            let note =
-                "Some latencies were not measured: the brokers' disks have too little free space.";
+            let note = match whole.is_core_sweep {
+                true => {
+                    "Some loads ended early, at a quarter of the free disk space, and may have fitted into \
+                         the disk's cache: name a larger file system with --data-dir."
+                }
+                false => {
+                    "Some latencies were not measured: the brokers' disks have too little free space."
+                }
+            };
             figures.notes.push(note.to_owned());
         }
         if !self.session.servers().are_local() {
@@ -95,22 +108,39 @@ impl Suite<'_> {
         Ok(())
     }
 
-    /// External brokers apply retention only every five minutes by default, so one row writes at
-    /// most a quarter of their free disk space.
+    /// External brokers apply retention only every five minutes by default, and a sweep must not
+    /// depend on how fast it frees the disk.
     fn records_that_fit(&self) -> Result<u64> {
         /// Where the brokers do not tell.
         const ASSUMED_FREE: u64 = 64 << 30;
-        /// Before the first topic shows the brokers' default.
-        const ASSUMED_REPLICAS: usize = 3;
-        let (plan, session) = (self.plan, &self.session);
-        if plan.brokers.is_none() || session.servers().plain_streams().is_some() {
+        let plan = self.plan;
+        let is_unlimited = plan.brokers.is_none() && !plan.is_core_sweep;
+        if is_unlimited || self.session.servers().plain_streams().is_some() {
             return Ok(u64::MAX);
         }
-        let free = clients::run_one(&plan.cores, || session.free_disk_bytes())?;
-        let replicas = session
-            .replication()
-            .map_or(ASSUMED_REPLICAS, |it| it.factor);
-        Ok(free.unwrap_or(ASSUMED_FREE) / 4 / (replicas * plan.record_size).max(1) as u64)
+        let bytes = self
+            .disk_budget()?
+            .unwrap_or_else(|| self.budget_of(ASSUMED_FREE));
+        Ok(bytes / plan.record_size as u64)
+    }
+
+    /// The bytes of records that one row may keep on the disks, if their free space is known.
+    pub(super) fn disk_budget(&self) -> Result<Option<u64>> {
+        let session = &self.session;
+        let free = match self.scratch {
+            Some(scratch) => Some(free_space(scratch.path())?),
+            None if session.servers().plain_streams().is_some() => None,
+            None => clients::run_one(&self.plan.cores, || session.free_disk_bytes())?,
+        };
+        Ok(free.map(|it| self.budget_of(it)))
+    }
+
+    /// A quarter of the free space, for all replicas together.
+    fn budget_of(&self, free: u64) -> u64 {
+        // Before the first topic shows the brokers' default.
+        let assumed = if self.plan.brokers.is_some() { 3 } else { 1 };
+        let replicas = self.session.replication().map_or(assumed, |it| it.factor);
+        free / 4 / replicas.max(1) as u64
     }
 
     fn short_bare_loop(&mut self, part: &Part) -> Result<Option<Served>> {

@@ -15,7 +15,7 @@ use crate::plan::Part;
 use crate::results::seconds::LatencyOverTime;
 use crate::results::{Activity, ProcessMemory, RowName, Steady, SteadyCpu};
 
-/// What all partitions keep together. A consumer that lags by more fails the run.
+/// What all partitions keep together, at least. A consumer that lags by more fails the run.
 pub(super) const RETENTION_BYTES: usize = 1 << 30;
 
 impl Suite<'_> {
@@ -67,7 +67,9 @@ impl Suite<'_> {
         );
         let partitions = usize::try_from(self.plan.partitions)?;
         // On a fast machine, consumers may still lag by two seconds.
-        let retained = RETENTION_BYTES.max(2 * usize::try_from(rate)? * self.plan.record_size);
+        let retained = self
+            .retained_bytes
+            .max(2 * usize::try_from(rate)? * self.plan.record_size);
         self.session.set_retention(Some(retained / partitions));
         let measured = self.run_steady(part, rate, what, figures);
         self.session.set_retention(None);
