@@ -13,7 +13,7 @@ use crate::{DeleteError, Entry, ErrorKind, Listing, SimulatedStore, StoreConfig,
 /// The most keys in a page of a listing or in one request to delete, as in S3.
 pub(crate) const PAGE_KEYS: usize = 1000;
 
-/// A handle to a store, for any thread. Clones share the store's thread, which ends with the last.
+/// A handle to a store, for any thread. Clones share its threads, which end with the last.
 ///
 /// A *key* is names joined by `/`. A *prefix* is a key that stands for everything below it, or is
 /// empty for the whole store: `a/b` covers `a/b/c`, but not `a/bc`.

@@ -151,8 +151,10 @@ mod tests {
 
     /// The windows in which the only reader of a broker gets 100 MB. Each takes a round trip.
     fn round_trips(memory: Option<ByteSize>, shards: u16) -> usize {
-        let mut config = BrokerConfig::default();
-        config.remote_log_storage_url = Some("s3://bucket".to_owned());
+        let mut config = BrokerConfig {
+            remote_log_storage_url: Some("s3://bucket".to_owned()),
+            ..BrokerConfig::default()
+        };
         config.remote_log_memory_bytes = memory.unwrap_or(config.remote_log_memory_bytes);
         let limit = u64::from(shards.max(4)) << 30;
         MemoryAccount::new(&config, limit, shards.into()).apply(&mut config);

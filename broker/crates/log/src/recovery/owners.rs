@@ -4,7 +4,7 @@
 //! new shard's checkpoint lists it first, then the old shard's omits it, and only then does the new
 //! shard change it. So it belongs to the shard that lists it, and if two do, both are right.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use corelog_collections::InsertAll;
 use corelog_protocol::ShardId;
@@ -66,7 +66,7 @@ pub(super) fn unlisted_owners(
 ) -> BTreeMap<TopicPartition, Option<ShardId>> {
     let mut owners = BTreeMap::new();
     for journal in journals {
-        let earlier: BTreeSet<_> = journal.touched_before_checkpoint();
+        let earlier = journal.touched_before_checkpoint();
         for id in (journal.touched.iter()).filter(|id| !run.listed_by.contains_key(id)) {
             let is_owner = !owners.contains_key(id) && !earlier.contains(id);
             owners.insert(*id, is_owner.then_some(journal.shard.id));
