@@ -54,6 +54,8 @@ struct AccumulatorState {
     topic_id: Option<TopicId>,
     /// The node that the in-flight requests were sent to.
     in_flight_node: Weak<NodeQueue>,
+    /// Nothing is sent until `in_flight_node` has confirmed its batches with `acks=0`.
+    awaits_former_shard: bool,
     /// Whether the partition is on its node's ready list or on the leaderless list.
     listed: bool,
     /// A batch was requeued. Send nothing until all in-flight requests complete.
@@ -103,6 +105,8 @@ pub(super) enum DrainResult {
     Nothing,
     /// The partition is no longer routed to this node.
     Elsewhere,
+    /// Nothing can be sent until the caller has run [`NodeQueue::confirm_arrival`] on this node.
+    AwaitsFormerShard(Arc<NodeQueue>, TopicId),
     /// Nothing can be sent until this epoch is bumped.
     NeedsEpochAbove(ProducerIdAndEpoch),
     /// These batches may be in the log and can no longer be deduplicated. The caller must fail them
@@ -126,6 +130,7 @@ impl Accumulator {
                 route: None,
                 topic_id: None,
                 in_flight_node: Weak::new(),
+                awaits_former_shard: false,
                 listed: false,
                 recovering: false,
                 not_before: None,
@@ -302,8 +307,17 @@ impl Accumulator {
         state.listed = false;
         // After a route change, new batches must not overtake those in flight to the old node.
         let has_moved = !std::ptr::eq(state.in_flight_node.as_ptr(), Arc::as_ptr(by));
-        if (state.recovering || has_moved) && !state.in_flight.is_empty() {
+        if state.awaits_former_shard
+            || ((state.recovering || has_moved) && !state.in_flight.is_empty())
+        {
             return DrainResult::Nothing;
+        }
+        if has_moved
+            && let Some(former) = state.in_flight_node.upgrade()
+            && former.may_be_overtaken_by(by)
+        {
+            state.awaits_former_shard = true;
+            return DrainResult::AwaitsFormerShard(former, route.topic_id);
         }
         let most = state
             .sequences

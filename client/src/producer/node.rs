@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-use corelog_protocol::Acks;
+use corelog_protocol::native::{ProducePartition, ProduceRequest};
+use corelog_protocol::{Acks, TopicId};
 use tracing::debug;
 
 use super::accumulator::Accumulator;
@@ -24,6 +25,7 @@ const UNRESPONSIVE_TICKS: u32 = 3;
 /// The ready list of one node: its partitions that have batches to send.
 pub(super) struct NodeQueue {
     pub(super) node: Node,
+    acks: Acks,
     ready: Mutex<ReadyList>,
     /// 0 when idle. While waiting for a response or connection, 1 plus the timer sweeps since the
     /// last progress.
@@ -40,9 +42,10 @@ pub(super) struct ReadyList {
 }
 
 impl NodeQueue {
-    pub(super) fn new(node: Node) -> Self {
+    pub(super) fn new(node: Node, acks: Acks) -> Self {
         Self {
             node,
+            acks,
             ready: Mutex::default(),
             wait_ticks: AtomicU32::new(0),
             connection: Mutex::new(None),
@@ -70,6 +73,42 @@ impl NodeQueue {
         // Only the node's task calls this, so a waker that is set is current.
         ready.waker.get_or_insert_with(|| context.waker().clone());
         Poll::Pending
+    }
+
+    /// Whether batches sent to `other` could overtake the completed ones of this node. With `acks=0`,
+    /// a batch is complete while it may still be in the socket.
+    pub(super) fn may_be_overtaken_by(&self, other: &Self) -> bool {
+        self.acks == Acks::None && self.node.broker == other.node.broker
+    }
+
+    /// Waits until the partition has received what was sent to it here, and then resumes it. A
+    /// produce without batches takes the same way, and its rejection is the confirmation.
+    pub(super) async fn confirm_arrival(
+        self: Arc<Self>,
+        accumulator: Arc<Accumulator>,
+        topic_id: TopicId,
+        shared: Arc<Shared>,
+    ) {
+        let timeout = shared.settings.connection.request_timeout;
+        let request = ProduceRequest {
+            acks: Acks::Leader,
+            timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
+            transactional_id: None,
+            partitions: &[ProducePartition {
+                topic_id,
+                partition: accumulator.partition().partition,
+                leader_epoch: None,
+                length: 0,
+            }],
+        };
+        let connection = self.connection().clone();
+        if let Some(Ok(pending)) = connection.map(|it| it.send(&request))
+            && let Err(error) = pending.wait().await
+        {
+            debug!(node = %self.node, %error, "a partition's former shard does not respond");
+        }
+        accumulator.leave_former_shard();
+        shared.list(&accumulator);
     }
 
     /// Fails the in-flight requests, because the broker is no longer live.

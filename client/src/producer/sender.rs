@@ -280,6 +280,9 @@ impl Sender<'_> {
                     break;
                 }
                 DrainResult::Nothing => {}
+                DrainResult::AwaitsFormerShard(former, topic_id) => {
+                    shared.spawn(former.confirm_arrival(accumulator, topic_id, Arc::clone(shared)));
+                }
                 DrainResult::NeedsEpochAbove(old) => {
                     if !shared.bump_epoch(old) {
                         shared.list(&accumulator);

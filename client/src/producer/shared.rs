@@ -421,7 +421,7 @@ impl Shared {
     fn node_queue(self: &Arc<Self>, node: Node) -> Arc<NodeQueue> {
         let mut nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(nodes.entry(node).or_insert_with(|| {
-            let queue = Arc::new(NodeQueue::new(node));
+            let queue = Arc::new(NodeQueue::new(node, self.settings.acks));
             self.keep_task(self.spawn(node::run(Arc::clone(&queue), Arc::clone(self))));
             queue
         }))

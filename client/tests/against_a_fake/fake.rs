@@ -70,6 +70,8 @@ pub(crate) struct Script {
     pub(crate) lose_after_change: usize,
     /// Produce requests wait unanswered and unappended.
     pub(crate) hold_produce: bool,
+    /// A connection to shard 0 reads nothing beyond its next produce request.
+    pub(crate) stall_shard_0: bool,
     /// The next produce requests are neither appended nor answered.
     pub(crate) ignore_produce: usize,
     /// Each produce request causes a throttle notice.
@@ -345,7 +347,13 @@ async fn handle(
 ) -> Result<(), Lost> {
     match frame.header.api_key().unwrap() {
         ApiKey::Hello => hello(&frame, session, outlet, shared),
-        ApiKey::Produce => responses::produce(&frame, session.shard, outlet, shared)?,
+        ApiKey::Produce => {
+            let mut changes = shared.watch();
+            while session.shard == ShardId::new(0) && shared.state().script.stall_shard_0 {
+                changes.changed().await.unwrap();
+            }
+            responses::produce(&frame, session.shard, outlet, shared)?;
+        }
         ApiKey::Fetch => {
             let (outlet, shared) = (outlet.clone(), Arc::clone(shared));
             tokio::spawn(async move { responses::fetch(&frame, &outlet, &shared).await });

@@ -478,6 +478,34 @@ async fn acks_0_resolves_without_an_offset() {
 }
 
 #[tokio::test]
+async fn acks_0_keeps_the_order_when_a_partition_moves_to_another_shard() {
+    let broker = FakeBroker::start(&[("orders", 2)]).await;
+    broker.change(|state| (state.script.all_on_shard_0, state.script.stall_shard_0) = (true, true));
+    let config = broker
+        .config()
+        .set("acks", 0)
+        .set("metadata.max.age.ms", 10);
+    let producer = Producer::new(&config).await.unwrap();
+    let record = ProducerRecord::to("orders").partition(PartitionIndex::new(1));
+    let first = producer.send(record.value("first")).await.unwrap();
+    first.await.unwrap();
+    broker.change(|state| state.script.all_on_shard_0 = false);
+    broker.until_metadata_is_fresh().await;
+    let second = producer.send(record.value("second")).await.unwrap();
+    broker
+        .until(|state| state.seen.hellos.contains(&Some(ShardId::new(1))))
+        .await;
+    broker.until_metadata_is_fresh().await;
+    broker.change(|state| state.script.stall_shard_0 = false);
+    second.await.unwrap();
+    broker
+        .until(|state| state.topics["orders"].partitions[1].end == Offset::new(2))
+        .await;
+    assert_eq!(broker.values("orders", 1), ["first", "second"]);
+    assert_eq!(broker.state().seen.misrouted, 1);
+}
+
+#[tokio::test]
 async fn every_codec_is_read_back() {
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
         let broker = FakeBroker::start(&[("orders", 1)]).await;

@@ -86,8 +86,13 @@ fn append(frame: &Frame, shard: ShardId, state: &mut State) -> ProduceResponse {
     let request = ProduceRequest::decode(&frame.metadata).unwrap();
     let mut partitions = Vec::new();
     for (wanted, bytes) in request.split_payload(&frame.payload).unwrap() {
-        let first = split_batches(&bytes).next().unwrap().unwrap();
-        assert_eq!(first.is_transactional(), request.transactional_id.is_some());
+        let Some(first) = split_batches(&bytes).next() else {
+            let (id, index, code) = (wanted.topic_id, wanted.partition, ErrorCode::InvalidRecord);
+            partitions.push(ProducePartitionResponse::refused(id, index, code, None));
+            continue;
+        };
+        let is_transactional = first.unwrap().is_transactional();
+        assert_eq!(is_transactional, request.transactional_id.is_some());
         let home = shard_of(wanted.partition.get());
         let misrouted = home != shard;
         state.seen.misrouted += usize::from(misrouted);

@@ -1,7 +1,7 @@
 //! A partition's route to its leader, and its entry on the node's ready list or the leaderless
 //! list.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use corelog_protocol::{LeaderEpoch, TopicId};
 
@@ -49,6 +49,12 @@ impl Accumulator {
         let leader = state.route.as_ref()?.queue.node.broker;
         let awaited = state.in_flight_node.upgrade();
         awaited.filter(|it| it.node.broker != leader && !state.in_flight.is_empty())
+    }
+
+    /// Lets the partition send to any node. The caller must then call `Shared::list`.
+    pub(in crate::producer) fn leave_former_shard(&self) {
+        let mut state = self.state();
+        (state.awaits_former_shard, state.in_flight_node) = (false, Weak::new());
     }
 
     /// Sets the route; `None` if the leader is unknown. The caller must then call `Shared::list`.
