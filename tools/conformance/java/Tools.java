@@ -291,8 +291,8 @@ final class Tools {
                 + "FinalizedVersionLevel: \\S+");
         says(told, "^Feature: group.version\\s");
         if (Checks.AGAINST_CORELOG) {
-            says(told, "^Feature: corelog.version\\s.*FinalizedVersionLevel: 7");
-            says(run("FeatureCommand", "upgrade", "--feature", "corelog.version=7"), "was upgraded to 7");
+            says(told, "^Feature: corelog.version\\s.*FinalizedVersionLevel: 8");
+            says(run("FeatureCommand", "upgrade", "--feature", "corelog.version=8"), "was upgraded to 8");
         }
     }
 

@@ -23,7 +23,7 @@ fn a_topic_is_moved_a_broker_is_drained_and_a_lost_partition_gets_a_leader() {
     assert!(
         cluster
             .run(&["cluster", "upgrade", "--finalize"])
-            .contains("at feature level 7")
+            .contains("at feature level 8")
     );
 
     bad_plans_move_nothing(&cluster);

@@ -45,7 +45,7 @@ fn the_directories_of_a_killed_cluster_hold_everything_and_the_broker_that_was_b
     );
     let reported = cluster.run(&["cluster", "upgrade", "--finalize", "--yes"]);
     assert!(
-        reported.contains("at feature level 7, the highest"),
+        reported.contains("at feature level 8, the highest"),
         "{reported}"
     );
     // Only a new cluster balances without being asked to.

@@ -256,9 +256,9 @@ fn who_leaves_below_the_minimum_stays_eligible(cluster: &mut Cluster, client: &m
 
 fn the_feature_level_never_falls(client: &mut KafkaClient) {
     for (level, expected) in [
-        (7, ErrorCode::None),
-        (6, ErrorCode::InvalidUpdateVersion),
-        (8, ErrorCode::InvalidUpdateVersion),
+        (8, ErrorCode::None),
+        (7, ErrorCode::InvalidUpdateVersion),
+        (9, ErrorCode::InvalidUpdateVersion),
     ] {
         let request = UpdateFeaturesRequest {
             feature_updates: vec![FeatureUpdate {
