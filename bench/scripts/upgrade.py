@@ -9,7 +9,7 @@ one, and to the new one again. Then the upgrade is finalized, the topic gets thr
 once. `corelog-bench --verify --cluster 3` is the load and the judge all the while. What must be refused on the way is
 tried. About a minute. If anything fails, the brokers' files and logs stay.
 
-With --from-level 2 to 7, OLD is a build of that level. The topic then has three replicas all along, and each broker is
+With --from-level 2 to 8, OLD is a build of that level. The topic then has three replicas all along, and each broker is
 also killed once while the builds are mixed. If the new build knows no higher level, nothing must be refused.
 """
 
@@ -31,7 +31,7 @@ SETTINGS = ["offsets.topic.num.partitions=6", "journal.file.bytes=8MiB"]
 # Seconds of load between two steps.
 REST = 1
 # The highest feature level of the new build.
-NEW_LEVEL = 7
+NEW_LEVEL = 8
 
 
 def step(what):
@@ -184,7 +184,7 @@ def main():
     end_by_signals()
     arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     arguments.add_argument("old", type=Path, help="the older corelog-broker")
-    arguments.add_argument("--from-level", type=int, choices=range(1, 8), default=1, help="the feature level of OLD")
+    arguments.add_argument("--from-level", type=int, choices=range(1, 9), default=1, help="the feature level of OLD")
     arguments.add_argument("--binaries", type=lambda it: Path(it).resolve(), default=ROOT / "target/release")
     arguments.add_argument("--folder", type=Path, help="for the brokers' data")
     arguments.add_argument("--rate", type=int, default=2000, help="records a second")
