@@ -43,6 +43,7 @@ mod released_types;
 mod restart_keeps_records;
 mod retention;
 mod routing_to_the_owning_core;
+mod shard_moves;
 mod slow_readers;
 mod starting;
 mod startup_failures;

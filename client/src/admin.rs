@@ -41,7 +41,8 @@ pub use corelog_protocol::native::{
     MetricHistogram, MorePartitions, NewTopic, NodeSetting, NodeTrouble, OffsetQuery,
     PartitionDamage, PartitionDescription, PartitionReplicas, PinChange, PinnedPartitions,
     ProducerDescription, Quarantine, QuorumMember, Reassignment, RegisteredBroker, ReplicaLog,
-    TopicDescription, TopicOnDisk, TopicReplicas, TopicSelector, UnmetRule,
+    ReplicaShard, ShardMove, TopicDescription, TopicOnDisk, TopicReplicas, TopicSelector,
+    UnmetRule,
 };
 pub use corelog_protocol::native::{
     DescribeRemoteLogsResponse as RemoteLogs, DroppedRemoteLog, Mirror, MirrorAppended, NewMirror,

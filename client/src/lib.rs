@@ -199,10 +199,10 @@ pub use admin::{
     MirrorAppended, MorePartitions, MoveResult, NewMirror, NewTopic, NodeDescription, NodeSetting,
     NodeTrouble, OffsetQuery, PartitionDamage, PartitionDescription, PartitionReplicas, PinChange,
     PinnedPartitions, ProducerDescription, Quarantine, QuorumMember, Reassignment,
-    RegisteredBroker, RemoteLogs, RemotePartition, ReplicaLog, Replicas, RestoreTopic,
-    ShardDescription, ShareGroupDescription, SharePartitionOffset, TieredTopic, TopicDescription,
-    TopicListing, TopicOnDisk, TopicReplicas, TopicSelector, TransactionDescription,
-    TransactionFilter, UnmetRule,
+    RegisteredBroker, RemoteLogs, RemotePartition, ReplicaLog, ReplicaShard, Replicas,
+    RestoreTopic, ShardDescription, ShardMove, ShareGroupDescription, SharePartitionOffset,
+    TieredTopic, TopicDescription, TopicListing, TopicOnDisk, TopicReplicas, TopicSelector,
+    TransactionDescription, TransactionFilter, UnmetRule,
 };
 // For corelog-streams.
 #[doc(hidden)]

@@ -199,6 +199,7 @@ class Programs:
             self._json("corelog cluster automation resume")
             self._json("corelog topic reassign", "events --replication-factor 2 --dry-run")
             self._json("corelog topic elect", "events --dry-run")
+            self._json("corelog topic move-to-shard", "events --partition 0 --shard 0")
             self._json("corelog broker drain", "3 --dry-run")
             self._json("corelog broker undrain", "3")
             self._json("corelog cluster describe", codes=(0, 1))

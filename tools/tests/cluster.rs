@@ -8,6 +8,7 @@ mod moves;
 mod replicas_fixture;
 mod scripts;
 mod secure;
+mod shard_moves;
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};

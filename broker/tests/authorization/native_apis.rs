@@ -357,6 +357,9 @@ pub(crate) fn case(api: ApiKey, scene: &Scene) -> Option<Case<'_>> {
         ApiKey::Reassign => {
             scene.needs::<ReassignResponse>(&[(Alter, Cluster)], ReassignRequest::default())
         }
+        ApiKey::MoveToShards => {
+            scene.needs::<MoveToShardsResponse>(&[(Alter, Cluster)], MoveToShardsRequest::default())
+        }
         ApiKey::DrainBroker => scene.needs::<DrainBrokerResponse>(
             &[(Alter, Cluster)],
             DrainBrokerRequest {

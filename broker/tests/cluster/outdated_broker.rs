@@ -128,7 +128,9 @@ fn of_native(api: ApiKey) -> Expected {
         Metadata | DescribeTopics => Expected::NamesNoLeader,
         CreateTopics | DeleteTopics | CreatePartitions | AlterTopicConfigs | AlterBrokerConfigs
         | ChangeVoter | RemoveBroker | ElectLeaders | Reassign | DrainBroker | FinalizeUpgrade
-        | AlterUsers | AlterAcls | AlterQuotas | RestoreTopic | Mirrors => Expected::Forwarded,
+        | AlterUsers | AlterAcls | AlterQuotas | RestoreTopic | Mirrors | MoveToShards => {
+            Expected::Forwarded
+        }
         DescribeCluster | DescribeBalance | DescribeReplicas | DescribeNode | DescribeShard
         | DescribeConfigs | DescribeUsers | DescribeAcls | DescribeQuotas | DescribeRemoteLogs => {
             Expected::OwnView

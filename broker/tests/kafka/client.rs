@@ -128,7 +128,7 @@ impl KafkaClient {
         topic.topic_id
     }
 
-    pub(super) fn send_produce(&mut self, acks: i16, topic: &str, records: &[u8]) -> i32 {
+    pub(crate) fn send_produce(&mut self, acks: i16, topic: &str, records: &[u8]) -> i32 {
         self.send(KafkaApi::Produce, 9, &produce_of(acks, topic, 0, records))
     }
 
@@ -139,7 +139,7 @@ impl KafkaClient {
     }
 
     /// The response to a produce.
-    pub(super) fn produced(&mut self, asked: i32) -> Produced {
+    pub(crate) fn produced(&mut self, asked: i32) -> Produced {
         let body = self.response_to(asked, KafkaApi::Produce, 9);
         let response = ProduceResponse::decode(&body, 9).unwrap();
         let partition = &response.responses[0].partition_responses[0];
@@ -156,7 +156,7 @@ impl KafkaClient {
     }
 
     /// As [`KafkaClient::fetch`], in any version.
-    pub(super) fn fetch_in(
+    pub(crate) fn fetch_in(
         &mut self,
         version: i16,
         request: &FetchRequest<'_>,
@@ -220,7 +220,7 @@ pub(super) fn produce_of<'a>(
 }
 
 /// A fetch of partition 0 that waits for nothing.
-pub(super) fn fetch_of(topic: &str, topic_id: TopicId, offset: i64) -> FetchRequest<'_> {
+pub(crate) fn fetch_of(topic: &str, topic_id: TopicId, offset: i64) -> FetchRequest<'_> {
     FetchRequest {
         min_bytes: 1,
         topics: vec![FetchTopic {

@@ -24,5 +24,5 @@ mod share_requests;
 mod transactions;
 mod unusual_requests;
 
-pub(crate) use client::KafkaClient;
 use client::stamped;
+pub(crate) use client::{KafkaClient, fetch_of};

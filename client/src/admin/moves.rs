@@ -1,14 +1,15 @@
-//! Leader elections, reassignments and broker drains. A call returns once the controller has
-//! recorded the operation, which then proceeds in the background and survives broker restarts.
+//! Leader elections, reassignments, moves between shards and broker drains. A call returns once the
+//! controller has recorded the operation, which then proceeds in the background and survives broker
+//! restarts.
 
 use corelog_protocol::native::{
     AutomationStatus, DescribeBalanceRequest, DrainBrokerRequest, ElectLeadersRequest, MoveOutcome,
-    ReassignRequest, ReassignWithPins,
+    MoveToShardsRequest, ReassignRequest, ReassignWithPins,
 };
 use corelog_protocol::{BrokerId, ErrorCode};
 
 use super::calls::RetrySafety;
-use super::{Admin, BalanceStatus, Election, PinChange, Reassignment, cluster};
+use super::{Admin, BalanceStatus, Election, PinChange, Reassignment, ShardMove, cluster};
 use crate::error::{AdminError, message_or_default};
 use crate::record::TopicPartition;
 
@@ -148,6 +149,46 @@ impl Admin {
             partitions: partitions.to_vec(),
         };
         let request = ReassignWithPins::new(request, pins);
+        let response = self.call(ACTION, &request, RetrySafety::Idempotent).await?;
+        let asked = partitions.iter();
+        let asked = asked.map(|it| TopicPartition::new(&*it.topic, it.partition));
+        results(ACTION, asked, response.partitions)
+    }
+
+    /// Moves partitions to other shards of their brokers, without copying records. Results are in
+    /// request order. Each broker then moves its replica as soon as it can, which
+    /// [`describe_replica_logs`](Self::describe_replica_logs) shows in
+    /// [`Replicas::shards`](super::Replicas::shards).
+    ///
+    /// # Errors
+    /// The cluster is below feature level 8 (`INVALID_REQUEST`, or `UNSUPPORTED_VERSION` from an
+    /// older broker), there is no controller, or `default.api.timeout.ms` expires.
+    pub async fn move_to_shards(
+        &self,
+        partitions: &[ShardMove],
+    ) -> Result<Vec<MoveResult>, AdminError> {
+        self.send_shard_moves(partitions, false).await
+    }
+
+    /// A dry run of [`move_to_shards`](Self::move_to_shards).
+    ///
+    /// # Errors
+    /// See [`move_to_shards`](Self::move_to_shards).
+    pub async fn validate_move_to_shards(
+        &self,
+        partitions: &[ShardMove],
+    ) -> Result<Vec<MoveResult>, AdminError> {
+        self.send_shard_moves(partitions, true).await
+    }
+
+    async fn send_shard_moves(
+        &self,
+        partitions: &[ShardMove],
+        validate_only: bool,
+    ) -> Result<Vec<MoveResult>, AdminError> {
+        const ACTION: &str = "moving partitions between shards";
+        let mut request = MoveToShardsRequest::default();
+        (request.validate_only, request.partitions) = (validate_only, partitions.to_vec());
         let response = self.call(ACTION, &request, RetrySafety::Idempotent).await?;
         let asked = partitions.iter();
         let asked = asked.map(|it| TopicPartition::new(&*it.topic, it.partition));

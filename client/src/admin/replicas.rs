@@ -11,7 +11,8 @@ use tracing::debug;
 
 use super::calls::{Destination, OneBroker, RetrySafety};
 use super::{
-    Admin, BrokerStanding, PartitionDamage, Quarantine, TopicReplicas, check_error, selectors,
+    Admin, BrokerStanding, PartitionDamage, Quarantine, ReplicaShard, TopicReplicas, check_error,
+    selectors,
 };
 use crate::error::{AdminError, RequestError};
 
@@ -32,6 +33,9 @@ pub struct Replicas {
     /// Partitions that are waiting for replicas or have corrupt ones. Older brokers do not report
     /// these.
     pub damage: BTreeMap<(TopicId, PartitionIndex), PartitionDamage>,
+    /// The shard of each replica on the brokers that responded. Older brokers do not report these,
+    /// and none does without Describe on the cluster.
+    pub shards: BTreeMap<(TopicId, PartitionIndex, BrokerId), ReplicaShard>,
     /// The topics in request order, or all topics sorted by name.
     pub topics: Vec<TopicReplicas>,
 }
@@ -118,12 +122,13 @@ impl Admin {
             disks: BTreeMap::new(),
             quarantines: BTreeMap::new(),
             damage: damage.map(|it| ((it.topic_id, it.index), it)).insert_all(),
+            shards: BTreeMap::new(),
             topics: response.topics,
         })
     }
 
     /// Like [`describe_replicas`](Self::describe_replicas), but also queries every live broker for
-    /// its replicas' log offsets. Brokers that do not respond are missing from `logs`.
+    /// its replicas' log offsets and shards. Brokers that do not respond are missing from `logs`.
     ///
     /// # Errors
     /// See [`describe_replicas`](Self::describe_replicas).
@@ -158,6 +163,9 @@ impl Admin {
             let broker = response.replicas.broker;
             let quarantine = response.quarantine.map(|it| (broker, it));
             replicas.quarantines.extend(quarantine);
+            for it in response.shards {
+                replicas.shards.insert((it.topic_id, it.index, broker), it);
+            }
             for reported in response.replicas.topics {
                 let Some(place) = places.get(&reported.id) else {
                     continue;

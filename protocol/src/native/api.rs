@@ -151,6 +151,8 @@ api_keys! {
     ShareGroupHeartbeat = 71,
     /// Acknowledges records of a share group, and acquires more.
     ShareFetch = 72,
+    /// Moves partitions to other shards of their brokers.
+    MoveToShards = 73,
 }
 
 impl ApiKey {

@@ -557,6 +557,17 @@ fn frames_of_tiered_storage_keep_their_bytes() {
 }
 
 #[test]
+fn frames_of_moves_between_shards_keep_their_bytes() {
+    let request = samples::move_to_shards_request();
+    golden("move_to_shards_request.bin", FrameKind::Request, request);
+    let response = samples::move_to_shards_response();
+    golden("move_to_shards_response.bin", FrameKind::Response, response);
+    let response = samples::describe_replicas_response_with_shards();
+    let name = "describe_replicas_response_with_shards.bin";
+    golden(name, FrameKind::Response, response);
+}
+
+#[test]
 fn frames_of_mirrors_keep_their_bytes() {
     use FrameKind::{Request, Response};
     golden("mirrors_request.bin", Request, samples::mirrors_request());

@@ -2,7 +2,7 @@
 
 use corelog_protocol::native::*;
 use corelog_protocol::{
-    BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId,
+    BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, ShardId, Timestamp, TopicId,
 };
 
 pub(crate) fn describe_cluster_response() -> DescribeClusterResponse {
@@ -308,4 +308,31 @@ pub(crate) fn describe_balance_response_with_space() -> DescribeBalanceResponse 
     let mut response = describe_balance_response();
     response.space = Some(space);
     response
+}
+
+pub(crate) fn describe_replicas_response_with_shards() -> ReplicasWithDamage {
+    let mut response = ReplicasWithDamage::from(describe_replicas_response());
+    let mut it = ReplicaShard::default();
+    (it.topic_id, it.index) = (response.replicas.topics[0].id, PartitionIndex::new(3));
+    (it.slot, it.assigned_shard) = (Some(40_000), ShardId::new(2));
+    (it.shard, it.obstacle) = (Some(ShardId::new(0)), Some("the disk is full".to_owned()));
+    response.shards.push(it);
+    response
+}
+
+pub(crate) fn move_to_shards_request() -> MoveToShardsRequest {
+    let mut it = MoveToShardsRequest::default();
+    it.validate_only = true;
+    it.partitions = vec![ShardMove::new(
+        "orders",
+        PartitionIndex::new(3),
+        ShardId::new(5),
+    )];
+    it
+}
+
+pub(crate) fn move_to_shards_response() -> MoveToShardsResponse {
+    let mut it = MoveToShardsResponse::default();
+    it.partitions = reassign_response().partitions;
+    it
 }

@@ -24,7 +24,7 @@ use crate::quota::QuotaCommand;
 use crate::reassign::ReassignArguments;
 use crate::remote::RemoteCommand;
 use crate::streams::StreamsCommand;
-use crate::topic::ElectArguments;
+use crate::topic::{ElectArguments, MoveToShardArguments};
 use crate::transaction::arguments::TransactionCommand;
 use crate::user::UserCommand;
 
@@ -246,6 +246,12 @@ pub(crate) enum TopicCommand {
     /// With --unclean: elect leaders for offline partitions, losing the records that the new leader
     /// lacks. Shows the loss and asks for confirmation.
     Elect(ElectArguments),
+    /// Move partitions to another shard (core) of their brokers, without copying records.
+    ///
+    /// Waits until every live replica is open on its new shard. Each partition pauses briefly, and
+    /// keeps its leader. The balancer may move it again if that shard becomes much busier than the
+    /// others. `corelog topic describe` shows the leaders' shards.
+    MoveToShard(MoveToShardArguments),
 }
 
 #[derive(Debug, Subcommand)]

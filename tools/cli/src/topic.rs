@@ -3,6 +3,7 @@
 
 mod describe;
 mod elect;
+mod move_to_shard;
 mod offsets;
 
 use std::process::ExitCode;
@@ -16,6 +17,7 @@ use corelog_collections::DynSort;
 use serde::Serialize;
 
 pub(crate) use self::elect::ElectArguments;
+pub(crate) use self::move_to_shard::MoveToShardArguments;
 use crate::admin::connect;
 use crate::args::{Format, Global, TopicCommand, UsageError};
 use crate::existing;
@@ -87,6 +89,7 @@ async fn carry_out(
         } => add_partitions(admin, names, *count, *dry_run, format).await,
         TopicCommand::Reassign(arguments) => reassign::run(admin, arguments, format).await,
         TopicCommand::Elect(arguments) => elect::run(admin, arguments, format).await,
+        TopicCommand::MoveToShard(arguments) => move_to_shard::run(admin, arguments, format).await,
     }
 }
 

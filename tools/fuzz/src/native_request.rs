@@ -43,7 +43,7 @@ checks! {
     DescribeTransactionsRequest DescribeProducersRequest AbortTransactionRequest
     DescribeUsersRequest AlterUsersRequest DescribeAclsRequest AlterAclsRequest
     DescribeQuotasRequest AlterQuotasRequest DescribeNodeRequest DescribeShardRequest
-    ShareGroupHeartbeatRequest ShareFetchRequest;
+    ShareGroupHeartbeatRequest ShareFetchRequest MoveToShardsRequest;
     PeerHello PeerChallenge PeerProof PeerCall PeerAnswer
 }
 

@@ -29,6 +29,8 @@ const ONE_REPLICA: &str = "default.replication.factor = 1\n\
 pub struct Cluster {
     running: BTreeMap<i32, BrokerProcess>,
     addresses: BTreeMap<i32, SocketAddr>,
+    /// Of the brokers that do not have [`CORES`].
+    cores: BTreeMap<i32, usize>,
     settings: String,
     folder: TempDir,
 }
@@ -61,6 +63,7 @@ impl Cluster {
         let mut cluster = Self {
             running: BTreeMap::new(),
             addresses: BTreeMap::new(),
+            cores: BTreeMap::new(),
             settings,
             folder: tempfile::tempdir().unwrap(),
         };
@@ -73,6 +76,11 @@ impl Cluster {
         let (nodes, settings) = (self.nodes(listed), &self.settings);
         let text = format!("cluster.nodes = \"{nodes}\"\n{SETTINGS}{settings}\n");
         std::fs::write(self.file(), text).unwrap();
+    }
+
+    /// Gives a broker this many shards, for the starts to come.
+    pub fn set_cores(&mut self, id: i32, cores: usize) {
+        self.cores.insert(id, cores);
     }
 
     /// `cluster.nodes` with these brokers.
@@ -126,6 +134,7 @@ impl Cluster {
         options: &[&str],
     ) -> BrokerProcess {
         let (file, any_port) = (self.file(), format!("{}:0", address.ip()));
+        let cores = self.cores.get(&id).copied().unwrap_or(CORES);
         let (id, address) = (id.to_string(), address.to_string());
         let own = [
             ["--config", file.to_str().unwrap()],
@@ -134,7 +143,7 @@ impl Cluster {
             ["--kafka-listen", &any_port],
             ["--http-listen", &any_port],
         ];
-        BrokerProcess::spawn(data_dir, CORES, &[own.as_flattened(), options].concat())
+        BrokerProcess::spawn(data_dir, cores, &[own.as_flattened(), options].concat())
     }
 
     /// Waits until brokers that were spawned serve.

@@ -1,12 +1,14 @@
-//! Offsets and sizes of this broker's leader and follower replicas, for admin requests such as
+//! Offsets, sizes and shards of this broker's leader and follower replicas, for admin requests such as
 //! DescribeLogDirs.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use corelog_collections::InsertAll;
 use corelog_protocol::native::messages::ReplicaLog;
 use corelog_protocol::{ShardId, TopicId};
+use corelog_replica::partition::Partition;
 use corelog_runtime::yield_now;
 use corelog_types::TopicPartition;
 use futures_util::future::{LocalBoxFuture, join_all};
@@ -22,12 +24,15 @@ const PARTITIONS_PER_YIELD: usize = 256;
 pub type ReplicaLogs = BTreeMap<TopicPartition, LocalReplica>;
 
 /// The status of one local replica.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct LocalReplica {
     /// Absent if it cannot be opened.
     pub log: Option<ReplicaLog>,
     /// Corruption was detected, and the replica is neither being repaired nor recopied yet.
     pub is_damaged: bool,
+    pub shard: ShardId,
+    /// Why it is offline, or has not moved to the shard of its slot.
+    pub obstacle: Option<Cow<'static, str>>,
 }
 
 impl ShardState {
@@ -41,12 +46,14 @@ impl ShardState {
             let is_damaged = self.replicas.damaged().contains(id);
             let partition = match self.replicas.get(id) {
                 Some(PartitionSlot::Open(partition)) => partition,
-                Some(PartitionSlot::Offline(_)) => {
+                Some(PartitionSlot::Offline(error)) => {
                     logs.insert(
                         id,
                         LocalReplica {
                             log: None,
                             is_damaged,
+                            shard: self.id(),
+                            obstacle: Some(error.message),
                         },
                     );
                     continue;
@@ -69,15 +76,33 @@ impl ShardState {
                     // A replica is in `damaged` only once it is to be recopied.
                     is_damaged: is_damaged
                         || partition.has_read_corruption() && !self.expects_repair(id),
+                    shard: self.id(),
+                    obstacle: self.obstacle_to_move(id, &partition).map(Cow::Borrowed),
                 },
             );
         }
         logs
     }
+
+    fn obstacle_to_move(&self, id: TopicPartition, partition: &Partition) -> Option<&'static str> {
+        self.ownership().due_move(&self.image(), id)?;
+        if self.storage.log().short_of_room_for().is_some() {
+            Some("the disk is full")
+        } else if self.replicas.damaged().contains(id) || self.backfills.is_paused(id) {
+            Some("it is being repaired")
+        } else if self.peers.replication().awaits_leader_move(id) {
+            Some("the leader must move first")
+        } else if !partition.may_move() {
+            Some("its leader or ISR is changing")
+        } else {
+            None
+        }
+    }
 }
 
 impl Router {
-    /// The replicas of these topics on all shards. One that is being opened is left out.
+    /// The replicas of these topics on all shards. One that is being opened, or is between two
+    /// shards, is left out.
     pub fn replica_logs(&self, topics: BTreeSet<TopicId>) -> LocalBoxFuture<'_, ReplicaLogs> {
         Box::pin(async move {
             let (shard, topics) = (&self.shard, Arc::new(topics));

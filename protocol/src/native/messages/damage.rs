@@ -1,12 +1,12 @@
-//! Extensions to the DescribeReplicas response: corrupt replicas, pending elections, and
-//! quarantined data.
+//! Extensions to the DescribeReplicas response: corrupt replicas, pending elections,
+//! quarantined data, and the replicas' shards.
 
 use flatbuffers::{FlatBufferBuilder, WIPOffset};
 
 use super::describe_replicas::DescribeReplicasResponse;
 use crate::native::table::{Argument, Field, FieldPath, OmitEmptyVec, Table, fields};
 use crate::native::{DecodeError, tables};
-use crate::{BrokerId, PartitionIndex, TopicId};
+use crate::{BrokerId, PartitionIndex, ShardId, TopicId};
 
 /// The full DescribeReplicas response. Its table starts with the fields of
 /// [`DescribeReplicasResponse`], so each type can decode the other. An older broker's response
@@ -22,6 +22,8 @@ pub struct ReplicasWithDamage {
     pub damage: Vec<PartitionDamage>,
     /// The used space of its file system. Reserved blocks are neither used nor free.
     pub disk_used_bytes: Option<u64>,
+    /// The shards of the broker's own replicas. Reported only with `with_logs`.
+    pub shards: Vec<ReplicaShard>,
 }
 
 fields! {
@@ -51,6 +53,25 @@ fields! {
         /// with `with_logs`.
         pub damaged: Vec<BrokerId>,
     }
+
+    /// The shard of one broker's replica.
+    #[derive(Default)]
+    #[non_exhaustive]
+    pub struct ReplicaShard: ReplicaShardArgs {
+        /// Its topic.
+        pub topic_id: TopicId,
+        /// Its number in the topic.
+        pub index: PartitionIndex,
+        /// The partition's slot in the broker's metadata, which determines its shard on every broker.
+        /// A partition from before feature level 8 has none until it is moved.
+        pub slot: Option<u16>,
+        /// The shard on which it belongs.
+        pub assigned_shard: ShardId,
+        /// The shard on which it is open. `None` while it is offline, being opened or between shards.
+        pub shard: Option<ShardId>,
+        /// Why it is not open on its assigned shard, if the broker knows.
+        pub obstacle: Option<String>,
+    }
 }
 
 impl PartitionDamage {
@@ -72,6 +93,7 @@ impl From<DescribeReplicasResponse> for ReplicasWithDamage {
             quarantine: None,
             damage: Vec::new(),
             disk_used_bytes: None,
+            shards: Vec::new(),
         }
     }
 }
@@ -95,11 +117,13 @@ macro_rules! table_that_begins_with {
                 $(let $field = Field::write(&self.replicas.$field, builder);)+
                 let quarantine = Field::write(&self.quarantine, builder);
                 let damage = OmitEmptyVec::write(&self.damage, builder);
+                let shards = OmitEmptyVec::write(&self.shards, builder);
                 let arguments = tables::ReplicasWithDamageArgs {
                     $($field: Argument::of(&$field),)+
                     quarantine: Argument::of(&quarantine),
                     damage: Argument::of(&damage),
                     disk_used_bytes: self.disk_used_bytes,
+                    shards: Argument::of(&shards),
                 };
                 tables::ReplicasWithDamage::create(builder, &arguments)
             }
@@ -112,6 +136,7 @@ macro_rules! table_that_begins_with {
                     quarantine: Field::read(table.quarantine(), place!(quarantine))?,
                     damage: OmitEmptyVec::read(table.damage(), place!(damage))?,
                     disk_used_bytes: table.disk_used_bytes(),
+                    shards: OmitEmptyVec::read(table.shards(), place!(shards))?,
                 })
             }
         }

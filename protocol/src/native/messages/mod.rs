@@ -155,6 +155,7 @@ admin_messages! {
     ElectLeaders: ElectLeadersRequest, ElectLeadersResponse;
     Reassign: ReassignRequest, ReassignWithPins, ReassignResponse;
     DrainBroker: DrainBrokerRequest, DrainBrokerResponse;
+    MoveToShards: MoveToShardsRequest, MoveToShardsResponse;
     FinalizeUpgrade: FinalizeUpgradeRequest, FinalizeUpgradeResponse;
     AlterBrokerConfigs: AlterBrokerConfigsRequest, AlterBrokerConfigsResponse;
     DescribeBalance: DescribeBalanceRequest, DescribeBalanceResponse;

@@ -1,8 +1,8 @@
-//! ElectLeaders, Reassign and DrainBroker. A response means that the controller has recorded the
-//! operation; DescribeReplicas shows its progress.
+//! ElectLeaders, Reassign, DrainBroker and MoveToShards. A response means that the controller has
+//! recorded the operation; DescribeReplicas shows its progress.
 
 use crate::native::table::fields;
-use crate::{BrokerId, ErrorCode, PartitionIndex};
+use crate::{BrokerId, ErrorCode, PartitionIndex, ShardId};
 
 fields! {
     /// Triggers preferred or unclean leader elections.
@@ -85,5 +85,46 @@ fields! {
         pub error: ErrorCode,
         /// The error message or, on success, a warning.
         pub message: Option<String>,
+    }
+
+    /// Moves partitions to other shards of their brokers. No record is copied.
+    #[derive(Default)]
+    #[non_exhaustive]
+    pub struct MoveToShardsRequest: MoveToShardsRequestArgs {
+        /// True to check the request and change nothing.
+        pub validate_only: bool,
+        /// The partitions.
+        pub partitions: Vec<ShardMove>,
+    }
+
+    /// The target shard of one partition.
+    #[non_exhaustive]
+    pub struct ShardMove: ShardMoveArgs {
+        /// Its topic's name.
+        pub topic: String,
+        /// The partition index.
+        pub partition: PartitionIndex,
+        /// A shard of its leader, or of its preferred leader while it has none. The other replicas
+        /// move to the corresponding shards of their brokers.
+        pub shard: ShardId,
+    }
+
+    /// The result for each partition, in request order.
+    #[derive(Default)]
+    #[non_exhaustive]
+    pub struct MoveToShardsResponse: MoveToShardsResponseArgs {
+        /// The partitions.
+        pub partitions: Vec<MoveOutcome>,
+    }
+}
+
+impl ShardMove {
+    /// Creates the move of one partition.
+    pub fn new(topic: impl Into<String>, partition: PartitionIndex, shard: ShardId) -> Self {
+        Self {
+            topic: topic.into(),
+            partition,
+            shard,
+        }
     }
 }

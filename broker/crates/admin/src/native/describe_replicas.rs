@@ -7,13 +7,13 @@ use corelog_collections::InsertAll;
 use corelog_config::THROTTLED_REPLICAS;
 use corelog_listener::Access;
 use corelog_listener::native::metadata::{find, name_and_id, visible_topics};
-use corelog_metadata::{BrokerRegistration, TopicImage};
+use corelog_metadata::{BrokerRegistration, TopicImage, shard_of};
 use corelog_protocol::native::messages::{
     BrokerStanding, DescribeReplicasRequest, DescribeReplicasResponse, PartitionDamage,
-    PartitionReplicas, ReplicasWithDamage, TopicReplicas, TopicSelector,
+    PartitionReplicas, ReplicaShard, ReplicasWithDamage, TopicReplicas, TopicSelector,
 };
 use corelog_protocol::{BrokerId, ErrorCode};
-use corelog_shard::ReplicaLogs;
+use corelog_shard::{ReplicaLogs, Router};
 use corelog_types::TopicPartition;
 
 pub(super) async fn handle(
@@ -49,8 +49,12 @@ pub(super) async fn handle(
     let damage: Vec<PartitionDamage> = known
         .flat_map(|topic| damage_of(topic, broker, &logs))
         .collect();
-    let topics = topics.into_iter();
     let sees_cluster = access.may_describe_cluster();
+    // The reason why a replica is offline names the broker's files.
+    let known = topics.iter().flatten();
+    let known = known.filter(|_| request.with_logs && sees_cluster);
+    let shards = Vec::from_iter(known.flat_map(|topic| shards_of(topic, router, &logs)));
+    let topics = topics.into_iter();
     let disk = router.free_space().filter(|_| sees_cluster);
     let mut response = ReplicasWithDamage::from(DescribeReplicasResponse {
         broker,
@@ -72,6 +76,7 @@ pub(super) async fn handle(
     });
     response.quarantine = quarantine.filter(|_| sees_cluster);
     response.damage = damage;
+    response.shards = shards;
     response.disk_used_bytes = router.disk_used_bytes().filter(|_| sees_cluster);
     response
 }
@@ -92,6 +97,26 @@ fn damage_of(topic: &TopicImage, broker: BrokerId, logs: &ReplicaLogs) -> Vec<Pa
     partitions
         .filter(|it| !it.awaited.is_empty() || !it.damaged.is_empty())
         .collect()
+}
+
+fn shards_of(topic: &TopicImage, router: &Router, logs: &ReplicaLogs) -> Vec<ReplicaShard> {
+    let partitions = topic.indexed_partitions();
+    let own = partitions.filter(|(_, it)| it.replicas.contains(&router.broker_id()));
+    let shards = own.map(|(index, partition)| {
+        let mut it = ReplicaShard::default();
+        (it.topic_id, it.index) = (topic.id, index);
+        it.slot = partition.slot().map(|slot| slot.0);
+        it.assigned_shard = shard_of(topic.id, index, partition.slot(), router.shards());
+        if let Some(local) = logs.get(&TopicPartition {
+            topic_id: topic.id,
+            partition: index,
+        }) {
+            it.shard = local.log.map(|_| local.shard);
+            it.obstacle = local.obstacle.as_deref().map(str::to_owned);
+        }
+        it
+    });
+    shards.collect()
 }
 
 fn standing(broker: &BrokerRegistration) -> BrokerStanding {

@@ -61,6 +61,7 @@ pub(crate) fn dispatch(request: AdminRequest<'_>) -> Result<Handling, ApiError> 
         ApiKey::FinalizeUpgrade => try_start(request, cluster::finalize_upgrade),
         ApiKey::ElectLeaders => try_start(request, reassignments::elect_leaders),
         ApiKey::Reassign => try_start(request, reassignments::reassign),
+        ApiKey::MoveToShards => try_start(request, reassignments::move_to_shards),
         ApiKey::DrainBroker => try_start(request, reassignments::drain),
         ApiKey::DescribeUsers => respond(request, security::describe_users),
         ApiKey::DescribeAcls => respond(request, security::describe_acls),

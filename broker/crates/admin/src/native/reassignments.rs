@@ -1,14 +1,15 @@
-//! ElectLeaders, Reassign and DrainBroker, forwarded to the controller. Each fails as a whole if
-//! the controller returns no result.
+//! ElectLeaders, Reassign, MoveToShards and DrainBroker, forwarded to the controller. Each fails as
+//! a whole if the controller returns no result.
 
 use corelog_listener::Access;
+use corelog_metadata::SLOTS_LEVEL;
 use corelog_metadata::command::{
-    Drain, Drained, Election, NamedPartition, PinChange, Reassignment, TopicError,
+    Drain, Drained, Election, NamedPartition, PinChange, Reassignment, ShardMove, TopicError,
 };
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
     self, DrainBrokerRequest, DrainBrokerResponse, ElectLeadersRequest, ElectLeadersResponse,
-    MoveOutcome, ReassignResponse, ReassignWithPins,
+    MoveOutcome, MoveToShardsRequest, MoveToShardsResponse, ReassignResponse, ReassignWithPins,
 };
 use corelog_types::ApiError;
 
@@ -62,6 +63,34 @@ pub(super) async fn reassign(
     Ok(ReassignResponse {
         partitions: partitions.collect(),
     })
+}
+
+pub(super) async fn move_to_shards(
+    access: &Access,
+    request: MoveToShardsRequest,
+) -> Result<MoveToShardsResponse, ApiError> {
+    let admin = ClusterAdmin::new(access)?;
+    // An older controller could not decode the command.
+    let level = access.router().image().feature_level;
+    if level < SLOTS_LEVEL {
+        let message = format!(
+            "a move between shards needs feature level {SLOTS_LEVEL}, and the cluster is at \
+             {level}: when all nodes run this version, `corelog cluster upgrade --finalize` raises it"
+        );
+        return Err(ApiError::new(ErrorCode::InvalidRequest, message));
+    }
+    let partitions = request.partitions.into_iter().map(|it| ShardMove {
+        partition: NamedPartition {
+            topic: it.topic,
+            partition: it.partition,
+        },
+        shard: it.shard,
+    });
+    let results = admin.move_to_shards(partitions.collect(), request.validate_only);
+    let results = results.await.map_err(command_error)?.into_iter();
+    let mut response = MoveToShardsResponse::default();
+    response.partitions = results.map(|it| outcome(it.map(|()| None))).collect();
+    Ok(response)
 }
 
 pub(super) async fn drain(

@@ -4,7 +4,7 @@ use corelog_listener::Access;
 use corelog_metadata::cluster::{ClusterView, ControllerError, VoterChange};
 use corelog_metadata::command::{
     Command, Drain, Drained, Elected, Election, NamedPartition, Outcome, PinChange, Reassigned,
-    Reassignment, RestoredTopic, TopicError,
+    Reassignment, RestoredTopic, ShardMove, TopicError,
 };
 use corelog_protocol::{BrokerId, ErrorCode, TopicId};
 use corelog_security::Operation;
@@ -74,6 +74,21 @@ impl<'a> ClusterAdmin<'a> {
         };
         match send_audited(self.0, command).await? {
             Outcome::Reassign(results) => Ok(results),
+            other => wrong_outcome(&other),
+        }
+    }
+
+    pub(crate) async fn move_to_shards(
+        &self,
+        partitions: Vec<ShardMove>,
+        validate_only: bool,
+    ) -> Result<Vec<Result<(), TopicError>>, ControllerError> {
+        let command = Command::MoveToShards {
+            partitions,
+            validate_only,
+        };
+        match send_audited(self.0, command).await? {
+            Outcome::MoveToShards(results) => Ok(results),
             other => wrong_outcome(&other),
         }
     }
