@@ -284,7 +284,7 @@ impl GroupCommitter {
         }
         // Waiting would not make a large group cheaper.
         if start <= now && bytes < EAGER_BYTES {
-            let reserve = || disk.scheduler().reserve_commit(patience, now);
+            let reserve = || disk.reserve_commit(patience, now);
             start = self.turn.get().unwrap_or_else(reserve);
             self.turn.set(Some(start));
         }
@@ -378,8 +378,8 @@ impl GroupCommitter {
         });
         self.writing.set(self.writing.get() + 1);
         self.last_group.set(Some((began, buffer.len() as u64)));
-        let scheduler = self.resources.disk.scheduler();
-        scheduler.commit_began(group.small_appends, is_background, began);
+        let disk = &self.resources.disk;
+        disk.commit_began(group.small_appends, is_background, began);
         let (commit, sequence, bypassing) = (Rc::clone(self), group.sequence, group.bypassing);
         self.resources.tasks.spawn_unboxed(async move {
             let scheduler = commit.resources.disk.scheduler();
@@ -550,7 +550,7 @@ impl GroupCommitter {
             }
             let started = now();
             self.flush_began.set(Some(started));
-            resources.disk.scheduler().fsync_began();
+            resources.disk.fsync_began();
             if !is_planted(Canary::FlushRemoved)
                 && let Err(failure) = self.sync_through(written).await
             {
@@ -607,11 +607,7 @@ impl GroupCommitter {
         let first = self.wanting_flush.borrow().front().copied();
         self.resources.commit_queue.is_fsync_requested()
             || first.is_some_and(|group| group <= written)
-            || self
-                .resources
-                .disk
-                .scheduler()
-                .is_fsync_due(self.max_unflushed_bytes())
+            || self.resources.disk.is_fsync_due(self.max_unflushed_bytes())
     }
 
     fn max_unflushed_bytes(&self) -> u64 {

@@ -3,7 +3,7 @@
 //! A limit is the rate that the device delivers while it stays congested. It is forgotten when the
 //! device delivers more. Nothing here looks for a limit, so a load that the device takes has none.
 //!
-//! A window is *congested* if some operation was late for a twentieth of it. A window in which the
+//! A window is *congested* if its [lateness](super::window) is a twentieth. A window in which the
 //! device stood still is ignored, so a stall is never taken for a limit. A limit is found:
 //!
 //! - after 3 s in which operations were late for a quarter of the time;
@@ -30,12 +30,12 @@ const INITIAL_BANDWIDTH: f64 = 100e6;
 const MIN_BANDWIDTH: f64 = 1e6;
 const MIN_IOPS: f64 = 100.0;
 /// The part of the time for which operations are late on a congested device, and on a saturated one.
-pub(super) const CONGESTED: f64 = 0.05;
+const CONGESTED: f64 = 0.05;
 pub(super) const SATURATED: f64 = 0.25;
 /// Completions come in bursts, so a rate is an average over this many windows.
 pub(super) const AVERAGED_WINDOWS: u32 = 3;
 /// Congestion that no rise in load explains is a limit only after this many windows in a row.
-pub(super) const LASTING_WINDOWS: u32 = 5 * AVERAGED_WINDOWS;
+const LASTING_WINDOWS: u32 = 5 * AVERAGED_WINDOWS;
 /// Two rates agree if the lower is this part of the higher.
 const AGREES: f64 = 0.85;
 /// Congestion with smaller operations than this is put down to IOPS.
@@ -54,8 +54,7 @@ pub(super) struct Sample {
     pub(super) span: Duration,
     pub(super) bandwidth: f64,
     pub(super) iops: f64,
-    /// The part of the time for which some operation was late, without and with the time in which
-    /// its shard ran tasks or waited for a CPU.
+    /// The lateness, without and with the time in which shards ran tasks or waited for a CPU.
     pub(super) late: f64,
     pub(super) late_with_cpu: f64,
     /// Late operations went without a completion for longer than a throttle explains.

@@ -1,49 +1,46 @@
 //! Decides from one window's usage what the classes get in the next, and whether commits are
 //! gathered. No I/O and no clock.
 //!
-//! The rate of the background classes grows by 5 % after a window without late commits. It stays
-//! the same if commits were late for 1 % of the window, and is halved at 15 %. Lateness that also
-//! occurs while the classes are idle does not count. The rate may exceed the estimate of the
-//! device, unless that estimate is configured or the device is saturated.
+//! A device's latency rises long before it is saturated, and background work takes CPU time and the
+//! network too. So the rate of the classes follows the appends that are much slower than usual, and
+//! settles where one in a hundred is. It may exceed the estimate of the device, unless that
+//! estimate is configured or the device is saturated.
 //!
 //! Gathering is tried when small appends saturate the device, and continues while they exceed half
 //! of its bandwidth. Each trial that does not help doubles the pause before the next trial.
 
 use super::DiskOptions;
-use super::latency_limit::{LATE_FACTOR, change_for};
-use super::model::{AVERAGED_WINDOWS, CONGESTED, DeviceModel, LASTING_WINDOWS, SATURATED, Sample};
-use super::shares::{CLASSES, ClassUsage, IoClass};
+use super::model::{AVERAGED_WINDOWS, DeviceModel, SATURATED};
+use super::shares::{CLASSES, IoClass, divide};
+use super::usual_latency::TOLERATED;
+use super::window::Usage;
 
 /// The part of the device's time that all I/O may take together.
 pub(super) const MAX_UTILIZATION: f64 = 0.9;
-/// The part that the classes get whatever the rest takes.
+/// The part that the estimates leave to the classes, whatever the rest takes.
 const MIN_BACKGROUND: f64 = 0.2;
+/// The part that read-ahead gets however late the appends are, because consumers wait for it.
+const OWN_READ_AHEAD: f64 = 0.15;
+/// In bytes per second. The floor lets work end, and counts as resting: if appends are slow for
+/// another reason, the rate falls to it, and their latency becomes the usual one.
+const INITIAL_RATE: f64 = (32 << 20) as f64;
+const MIN_RATE: f64 = (8 << 20) as f64;
+/// The rate grows by 5 % in a window without a late append, and is halved by 15 % of them.
+const GAIN: f64 = 5.0;
+const MIN_CHANGE: f64 = 0.5;
 /// The pauses between trials of gathering double, and begin anew after this many windows.
 const TRIAL_CYCLE: u32 = 255 * AVERAGED_WINDOWS;
-
-/// What happened in one window.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Usage {
-    pub(super) device: Sample,
-    /// The part of the time for which some commit was late.
-    pub(super) late_commits: f64,
-    /// The bytes per second of small appends at `sync`, and of those that bypassed the journal.
-    pub(super) small_appends: f64,
-    pub(super) bypassed: f64,
-    pub(super) classes: [ClassUsage; CLASSES],
-}
 
 #[derive(Debug)]
 pub(super) struct Planner {
     pub(super) model: DeviceModel,
     is_bandwidth_stated: bool,
-    /// The classes get this multiple of what the estimates leave for them.
-    factor: f64,
-    /// The part of the time for which commits are late while the classes rest, or are at their floor.
-    usually_late: f64,
-    is_at_floor: bool,
-    /// The windows in a row in which the device was as late as a saturated one. The outliers of
-    /// several shards add up to that in single windows.
+    /// The bytes per second that the classes share.
+    pub(super) background: f64,
+    /// The appends of the next window show the usual latency.
+    pub(super) is_resting: bool,
+    /// The windows in a row in which the device was as late as a saturated one. Outliers
+    /// add up to that in single windows.
     late_windows: u32,
     /// The overloaded windows since gathering last paid, modulo [`TRIAL_CYCLE`].
     unpaid_windows: u32,
@@ -59,9 +56,8 @@ impl Planner {
         Self {
             model: DeviceModel::new(options),
             is_bandwidth_stated: options.bytes_per_second.is_some(),
-            factor: 1.0,
-            usually_late: 0.0,
-            is_at_floor: false,
+            background: INITIAL_RATE,
+            is_resting: true,
             late_windows: 0,
             unpaid_windows: 0,
             paid_windows_left: 0,
@@ -69,46 +65,38 @@ impl Planner {
         }
     }
 
-    /// Returns the part of the device's time that the classes may take together. It exceeds 1 where
-    /// they have shown the estimate to be too low.
-    pub(super) fn update(&mut self, usage: &Usage) -> f64 {
-        let (model, device) = (&mut self.model, usage.device);
-        let before = model.bandwidth();
-        let all = (device.bandwidth / before).max(device.iops / model.iops());
-        let classes: f64 = usage.classes.iter().map(|class| class.used).sum();
+    /// Returns the part of the device's time that each class may take. It exceeds 1 where the
+    /// classes have shown the estimate to be too low.
+    pub(super) fn update(&mut self, usage: &Usage) -> [f64; CLASSES] {
+        let (model, device, mut classes) = (&mut self.model, usage.device, usage.classes);
+        let all = (device.bandwidth / model.bandwidth()).max(device.iops / model.iops());
+        let used: f64 = classes.iter().map(|class| class.used).sum();
         // A removal transfers nothing, so it is no part of `all`.
-        let others = (all - classes + usage.classes[IoClass::Removal as usize].used).max(0.0);
-        let left_of = |bandwidth: f64| {
-            (MAX_UTILIZATION * bandwidth - others * before).max(MIN_BACKGROUND * bandwidth)
-        };
+        let others = (all - used + classes[IoClass::Removal as usize].used) * model.bandwidth();
         model.update(device);
         self.late_windows = match model.lateness(device) >= SATURATED {
             true => self.late_windows.saturating_add(1),
             false => 0,
         };
-        let (bandwidth, left) = (model.bandwidth(), left_of(model.bandwidth()));
-        if self.factor > 1.0 && bandwidth > before {
-            // The estimate has followed the classes, which must not raise their rate once more.
-            self.factor *= left_of(before) / left;
+        let read_ahead = &mut classes[IoClass::ReadAhead as usize].used;
+        let (own, bandwidth) = (read_ahead.min(OWN_READ_AHEAD), model.bandwidth());
+        *read_ahead -= own;
+        if let Some(late) = usage.late_appends.filter(|_| used > own) {
+            let most = if device.has_waited { f64::MAX } else { 1.0 };
+            self.background *= (GAIN * (TOLERATED - late)).exp().clamp(MIN_CHANGE, most);
         }
-        if classes <= 0.0 || self.is_at_floor || usage.late_commits < self.usually_late {
-            let step = (usage.late_commits - self.usually_late) / f64::from(LASTING_WINDOWS);
-            self.usually_late = (self.usually_late + step).min(CONGESTED);
-        }
-        self.factor = match classes > 0.0 {
-            true => self.factor * change_for(usage.late_commits - LATE_FACTOR * self.usually_late),
-            false => 1.0,
-        };
+        self.background = self.background.max(MIN_RATE);
         let is_at_limit = self.is_bandwidth_stated
             || model.is_saturated()
             || device.iops >= MAX_UTILIZATION * model.iops();
         if is_at_limit || !device.has_waited {
-            self.factor = self.factor.min(1.0);
+            let left = (MAX_UTILIZATION - others.max(0.0) / bandwidth).max(MIN_BACKGROUND) - own;
+            self.background = self.background.min(left * bandwidth);
         }
-        let floor = MIN_BACKGROUND * bandwidth / left;
-        self.factor = self.factor.max(floor);
-        self.is_at_floor = self.factor < floor * change_for(0.0);
-        self.factor * left / bandwidth
+        self.is_resting = used <= own || self.background <= MIN_RATE;
+        let mut parts = divide(self.background / bandwidth, &classes);
+        parts[IoClass::ReadAhead as usize] += OWN_READ_AHEAD;
+        parts
     }
 
     /// Whether commits are gathered in the next window. That costs latency, and pays only if the
@@ -142,8 +130,12 @@ impl Planner {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::WINDOW;
+    use crate::model::Sample;
+    use crate::usual_latency::UsualLatency;
 
     /// Large operations on a device that throttles what exceeds its `limit`.
     fn usage(wanted: f64, limit: f64) -> Usage {
@@ -157,23 +149,30 @@ mod tests {
                 late,
                 ..Sample::default()
             },
-            late_commits: late,
+            late_appends: Some(late),
             ..Usage::default()
         }
     }
 
+    /// Ends a window in which `class` has run at `rate`. Returns the rate that it gets next.
+    fn beside(planner: &mut Planner, class: IoClass, rate: f64, mut usage: Usage) -> f64 {
+        usage.classes[class as usize].used = rate / planner.model.bandwidth();
+        planner.update(&usage)[class as usize] * planner.model.bandwidth()
+    }
+
     /// The rates that are asked of a device in a minute, by 40 MB/s of commits and a backlog's reader.
-    fn beside_a_reader(options: &DiskOptions, limit: f64, waits: bool, noise: f64) -> Vec<f64> {
-        let (mut planner, mut part) = (Planner::new(options), MIN_BACKGROUND);
+    fn beside_a_reader(options: &DiskOptions, limit: f64, waits: bool) -> Vec<f64> {
+        let (mut planner, mut rate) = (Planner::new(options), 0.0);
         let window = |_| {
-            let wanted = 40e6 + part * planner.model.bandwidth();
-            let mut usage = usage(wanted, limit);
+            let mut usage = usage(40e6 + rate, limit);
             usage.device.has_waited = waits;
-            usage.late_commits += noise;
-            usage.classes[IoClass::ReadAhead as usize].used =
-                (usage.device.bandwidth - 40e6) / planner.model.bandwidth();
-            part = planner.update(&usage);
-            wanted
+            rate = beside(
+                &mut planner,
+                IoClass::ReadAhead,
+                usage.device.bandwidth - 40e6,
+                usage,
+            );
+            40e6 + rate
         };
         (0..300).map(window).collect()
     }
@@ -181,19 +180,11 @@ mod tests {
     #[test]
     fn work_that_waits_gets_the_whole_device_and_hardly_more() {
         for limit in [125e6, 2e9] {
-            let rates = beside_a_reader(&DiskOptions::default(), limit, true, 0.0);
+            let rates = beside_a_reader(&DiskOptions::default(), limit, true);
             assert!(rates.iter().all(|it| *it < 1.06 * limit), "{rates:?}");
-            assert!(
-                rates[100..].iter().all(|it| *it > 0.85 * limit),
-                "{rates:?}"
-            );
+            let is_used = rates[100..].iter().all(|it| *it > 0.85 * limit);
+            assert!(is_used, "{rates:?}");
         }
-    }
-
-    #[test]
-    fn commits_that_are_late_by_themselves_do_not_hold_the_classes_at_their_floor() {
-        let rates = beside_a_reader(&DiskOptions::default(), 1e9, true, 0.04);
-        assert!(rates[299] > 500e6, "{rates:?}");
     }
 
     #[test]
@@ -203,8 +194,33 @@ mod tests {
             ..DiskOptions::default()
         };
         for (options, waits) in [(DiskOptions::default(), false), (stated, true)] {
-            let rates = beside_a_reader(&options, 2e9, waits, 0.0);
+            let rates = beside_a_reader(&options, 2e9, waits);
             assert!(rates.iter().all(|it| *it < 91e6), "{rates:?}");
+        }
+    }
+
+    #[test]
+    fn the_rate_settles_where_the_p99_rises_although_the_usual_latency_changes() {
+        for (knee, micros) in [(20e6, 30_000), (100e6, 1000), (3e9, 100)] {
+            let mut planner = Planner::new(&DiskOptions::default());
+            let (usual, mut rate) = (UsualLatency::default(), 0.0);
+            usual.learn(Duration::from_micros(micros), 10_000);
+            for fast in [micros, 5 * micros].map(Duration::from_micros) {
+                for _ in 0..200 {
+                    let mut latencies = [fast; 200];
+                    latencies[..10].fill(fast * if rate > knee { 10 } else { 1 });
+                    let late = latencies.iter().filter(|it| usual.is_late(**it)).count();
+                    if planner.is_resting {
+                        latencies.iter().for_each(|it| usual.learn(*it, 1));
+                        usual.update();
+                    }
+                    let mut usage = usage(1e6 + rate, 1e12);
+                    (usage.late_appends, usage.device.has_waited) =
+                        (Some(late as f64 / 200.0), true);
+                    rate = beside(&mut planner, IoClass::Compaction, rate, usage);
+                }
+                assert!((0.8..1.06).contains(&(rate / knee)), "{rate} for {knee}");
+            }
         }
     }
 

@@ -16,13 +16,26 @@ use corelog_runtime::{
     turn_time,
 };
 
-use super::latency_limit::UsualLatency;
-use super::{BURST, CLASSES, DiskScheduler, IoClass, LONGEST_SLEEP, MAX_UTILIZATION, WINDOW};
+use super::usual_latency::UsualLatency;
+use super::{
+    BURST, CLASSES, Counts, DiskScheduler, IoClass, LONGEST_SLEEP, MAX_COMMIT_DELAY,
+    MAX_UTILIZATION, SmallAppends, WINDOW,
+};
 
 /// An operation is late after this many times its usual latency, twice its transfer time, and
 /// [`JITTER`].
 const LATE_FACTOR: u32 = 4;
 const JITTER: Duration = Duration::from_millis(1);
+/// The device stood still if no late operation completed for this long. The time slices of cgroups'
+/// throttles are shorter.
+const STANDSTILL: Duration = Duration::from_millis(150);
+/// The part of the IOPS that commits may take. Each takes a write and an fsync.
+const COMMIT_IOPS: f64 = 0.7;
+const OPERATIONS_PER_COMMIT: f64 = 2.0;
+/// Fewer unsynced bytes than this stall nothing, and may wait for `journal.flush.ms`.
+const FSYNC_BYTES: u64 = 1 << 20;
+/// Background fsyncs take at most one operation in this many.
+const OPERATIONS_PER_FSYNC: u64 = 16;
 /// A commit queues behind the background I/O in flight, so that takes steps of this duration.
 const STEP: Duration = Duration::from_micros(250);
 const MIN_STEP_BYTES: usize = 64 << 10;
@@ -31,12 +44,10 @@ const SLOW_FSYNC: Duration = Duration::from_millis(20);
 /// Appends are slowed from this backlog on, and each by no more than this.
 const BACKPRESSURE_FROM: f64 = 0.5;
 const MAX_BACKPRESSURE: Duration = Duration::from_secs(1);
-/// A shard reports its appends this often, so that they seldom touch what all shards share.
-const REPORT_INTERVAL: Duration = Duration::from_millis(20);
 /// A device whose every operation takes this long serves one at a time.
 const MIN_SEEK: Duration = Duration::from_millis(4);
 /// Commits may leave such a device no gap, so paced work waits no longer for one.
-const MAX_GAP_WAIT: Duration = Duration::from_millis(200);
+const MAX_GAP_WAIT: Duration = WINDOW;
 /// The limit while other work takes the gaps. Waiters have no queue, so one could lose every time.
 const MAX_CONTENDED_GAP_WAIT: Duration = Duration::from_secs(3);
 
@@ -51,13 +62,20 @@ pub enum IoKind {
 
 pub struct ShardDisk {
     scheduler: Arc<DiskScheduler>,
+    index: usize,
+    /// What the scheduler does not know yet, and when it is to be told.
+    counts: RefCell<Counts>,
+    unsynced_bytes: Cell<u64>,
+    next_report: Cell<Instant>,
+    /// When the last operation ended, and the last late one.
+    last_ended: Cell<Instant>,
+    last_late: Cell<Instant>,
     /// About the tenth percentile of each kind's latency, without the transfer.
     usual: [Cell<Option<Duration>>; 4],
     /// The time of the fastest operation so far.
     shortest: Cell<Option<Duration>>,
     classes: [ClassQueue; CLASSES],
     usual_latency: UsualLatency,
-    appends: Cell<UnreportedAppends>,
     /// The last reading of [`run_queue_time`], and by what part of the time it had grown.
     run_queue: Cell<Option<(Instant, Duration)>>,
     cpu_wait: Cell<f64>,
@@ -77,15 +95,6 @@ pub struct DiskStats {
     pub commit_delay: Duration,
 }
 
-#[derive(Clone, Copy, Default)]
-struct UnreportedAppends {
-    all: u64,
-    late: u64,
-    reported: Option<Instant>,
-    /// As of that report, their latency is not the usual one.
-    is_busy: bool,
-}
-
 struct ClassQueue {
     /// Only the first operation has a reservation, so that the others follow the newest plan, and
     /// cost nothing if they are cancelled.
@@ -102,13 +111,17 @@ impl Drop for ShardDisk {
 
 impl ShardDisk {
     pub fn new(scheduler: Arc<DiskScheduler>) -> Self {
-        scheduler.shards.fetch_add(1, Relaxed);
         Self {
+            index: scheduler.shards.fetch_add(1, Relaxed),
             scheduler,
+            counts: RefCell::default(),
+            unsynced_bytes: Cell::default(),
+            next_report: Cell::new(now()),
+            last_ended: Cell::new(now()),
+            last_late: Cell::new(now()),
             usual: Default::default(),
             shortest: Cell::default(),
             usual_latency: UsualLatency::default(),
-            appends: Cell::default(),
             run_queue: Cell::default(),
             cpu_wait: Cell::default(),
             delayed_commits: Cell::default(),
@@ -139,11 +152,11 @@ impl ShardDisk {
 
     pub fn stats(&self) -> DiskStats {
         // No completion ends the window of an idle disk.
-        self.scheduler.advance(now());
+        self.report_if_due(now());
         let is_limited = self.scheduler.bytes_per_operation() > 0;
         let found = is_limited.then(|| self.scheduler.limits().iops);
         DiskStats {
-            bytes_per_second: self.scheduler.bandwidth() as u64,
+            bytes_per_second: self.bandwidth() as u64,
             iops: self.scheduler.options.iops.or(found).unwrap_or(0),
             is_saturated: self.scheduler.is_saturated(),
             delayed_commits: self.delayed_commits.get(),
@@ -157,64 +170,89 @@ impl ShardDisk {
         self.commit_delay.update(|sum| sum + delay);
     }
 
-    /// Whether background I/O yields to commits now.
+    /// Reserves the IOPS of a commit. Returns when it may start: after no more than `patience`,
+    /// unless the IOPS are stated.
+    pub fn reserve_commit(&self, patience: Duration, now: Instant) -> Instant {
+        let seconds = OPERATIONS_PER_COMMIT / (COMMIT_IOPS * self.scheduler.plan.iops.get());
+        if seconds <= 0.0 {
+            return now;
+        }
+        let commits = &self.scheduler.turns.commits;
+        let turn = commits.reserve(Duration::from_secs_f64(seconds), BURST, now);
+        self.counts.borrow_mut().has_lingered |= turn > now;
+        if turn - now <= patience || self.scheduler.options.iops.is_some() {
+            return turn.max(now);
+        }
+        // Commits that start before their turns must not push later turns ever further away.
+        commits.limit_debt(MAX_COMMIT_DELAY, now);
+        now + patience
+    }
+
+    /// `is_background`: the commit has only the appends of followers that catch up.
+    #[inline]
+    pub fn commit_began(&self, small: SmallAppends, is_background: bool, now: Instant) {
+        if !is_background {
+            self.scheduler.plan.last_commit.note(now);
+        }
+        let mut counts = self.counts.borrow_mut();
+        counts.small_bytes += small.bytes;
+        counts.bypassed_bytes += small.bypassed;
+    }
+
+    /// Whether there are commits that read-ahead must yield to.
     #[inline]
     pub fn has_commits(&self) -> bool {
-        self.scheduler.has_commits(now())
+        self.scheduler.plan.last_commit.age(now()) < WINDOW
     }
 
-    /// The size of the next background read or write, at most `largest`.
-    #[inline]
-    pub fn step(&self, largest: usize) -> usize {
-        match self.has_commits() {
-            true => self.small_step(largest),
-            false => largest,
-        }
-    }
-
-    /// Whether copies yield to producers now, who below `sync` cause few commits.
+    /// Whether the classes yield to producers now, who below `sync` cause few commits.
     #[inline]
     pub fn has_producers(&self) -> bool {
-        let now = now();
-        self.scheduler.has_commits(now) || self.scheduler.has_appends(now)
+        let (plan, now) = (&self.scheduler.plan, now());
+        plan.last_commit.age(now) < WINDOW || plan.last_append.age(now) < WINDOW
     }
 
     /// Counts `count` appends, the first of which `began` then.
     #[inline]
     pub fn appends_acknowledged(&self, began: Instant, count: u64) {
-        let (now, mut appends) = (turn_time(), self.appends.get());
+        let (plan, now) = (&self.scheduler.plan, turn_time());
         let latency = now - began;
-        appends.all += count;
+        self.counts.borrow_mut().appends += count;
         if self.usual_latency.is_late(latency) {
-            appends.late += count;
+            self.counts.borrow_mut().late_appends += count;
         }
-        if !appends.is_busy {
+        if plan.is_resting.load(Relaxed) {
             self.usual_latency.learn(latency, count);
         }
-        if appends
-            .reported
-            .is_none_or(|it| now - it >= REPORT_INTERVAL)
-        {
-            appends = self.report(appends, now);
+        plan.last_append.note(now);
+        self.report_if_due(now);
+    }
+
+    #[inline]
+    fn report_if_due(&self, now: Instant) {
+        if now >= self.next_report.get() {
+            self.report(now);
         }
-        self.appends.set(appends);
     }
 
     #[cold]
-    fn report(&self, appends: UnreportedAppends, now: Instant) -> UnreportedAppends {
+    fn report(&self, now: Instant) {
+        let (scheduler, counts) = (&self.scheduler, &mut *self.counts.borrow_mut());
         self.usual_latency.update();
-        self.scheduler.acknowledged(appends.all, appends.late, now);
-        UnreportedAppends {
-            reported: Some(now),
-            is_busy: self.scheduler.latency_limit.is_busy.load(Relaxed),
-            ..UnreportedAppends::default()
-        }
+        let unsynced = self.unsynced_bytes.take();
+        scheduler.turns.unsynced_bytes.fetch_add(unsynced, Relaxed);
+        self.next_report
+            .set(scheduler.report(self.index, counts, now));
     }
 
-    /// The size of a background read or write that delays a commit little, at most `largest`.
+    /// The size of the next background read or write, at most `largest`. Beside producers it delays
+    /// a commit little.
     #[inline]
-    pub fn small_step(&self, largest: usize) -> usize {
-        let bytes = (self.scheduler.bandwidth() * STEP.as_secs_f64()) as usize;
+    pub fn step(&self, largest: usize) -> usize {
+        if !self.has_producers() {
+            return largest;
+        }
+        let bytes = (self.bandwidth() * STEP.as_secs_f64()) as usize;
         let bytes = bytes.max(self.scheduler.bytes_per_operation() as usize);
         largest.min(bytes.max(MIN_STEP_BYTES).next_multiple_of(BLOCK))
     }
@@ -234,13 +272,11 @@ impl ShardDisk {
             return;
         }
         let asked = now();
-        let mut turn = self
-            .scheduler
-            .reserve_background(class, bytes, backlog, asked);
-        if class.follows_latency() {
-            let limited = (bytes as f64 * (1.0 - backlog)) as u64;
-            turn = turn.max(self.scheduler.reserve_beside_appends(limited, asked));
-        }
+        self.report_if_due(asked);
+        let turn = match self.has_producers() {
+            true => self.reserve_share(class as usize, bytes, backlog, asked),
+            false => asked,
+        };
         let allowed = queue.limit.borrow().as_ref().map(|(rate, limiter)| {
             let cost = RateLimiter::cost(bytes, *rate);
             limiter.reserve(cost, Duration::ZERO, asked) + cost
@@ -253,6 +289,18 @@ impl ShardDisk {
         }
     }
 
+    fn reserve_share(&self, class: usize, bytes: u64, backlog: f64, now: Instant) -> Instant {
+        let DiskScheduler { plan, turns, .. } = &*self.scheduler;
+        let operation = Duration::from_secs_f64(plan.iops.get().recip());
+        let cost = self.transfer_time(bytes).max(operation);
+        let interval = cost.mul_f64((1.0 - backlog).clamp(0.0, 1.0) / plan.parts[class].get());
+        let start = turns.classes[class].reserve(interval, BURST, now);
+        let (used, has_waited) = &mut self.counts.borrow_mut().classes[class];
+        *used += cost;
+        *has_waited |= start > now;
+        start
+    }
+
     /// The time of an operation, if the device seeks.
     #[inline]
     pub fn seek_time(&self) -> Option<Duration> {
@@ -262,24 +310,22 @@ impl ShardDisk {
     /// The bytes that cost as much as an operation, by a limit of IOPS or by the time of a seek.
     pub fn bytes_per_operation(&self) -> u64 {
         let seek = self.seek_time().unwrap_or_default();
-        let by_seek = (seek.as_secs_f64() * self.scheduler.bandwidth()) as u64;
+        let by_seek = (seek.as_secs_f64() * self.bandwidth()) as u64;
         by_seek.max(self.scheduler.bytes_per_operation())
     }
 
     /// On a device that seeks, waits until it has served what all shards have asked of it, and
     /// reserves it for `operations` that can wait.
     pub async fn wait_for_gap(&self, operations: u32, is_urgent: impl Fn() -> bool) {
-        let scheduler = &self.scheduler;
-        let asked = scheduler.nanos(now());
+        let (turns, asked) = (&self.scheduler.turns, now());
         loop {
-            let (busy, at) = (scheduler.seeks.debt(now()), scheduler.nanos(now()));
+            let (busy, waited) = (turns.seeks.debt(now()), asked.elapsed());
             if busy.is_zero() && self.seek_time().is_some() {
-                scheduler.last_gap.store(at, Relaxed);
+                turns.last_gap.note(now());
             }
             // A gap that other work has taken shows that commits leave some.
-            let without_gap = at.saturating_sub(asked.max(scheduler.last_gap.load(Relaxed)));
-            let is_overdue = Duration::from_nanos(without_gap) >= MAX_GAP_WAIT
-                || Duration::from_nanos(at.saturating_sub(asked)) >= MAX_CONTENDED_GAP_WAIT;
+            let is_overdue = waited.min(turns.last_gap.age(now())) >= MAX_GAP_WAIT
+                || waited >= MAX_CONTENDED_GAP_WAIT;
             if busy.is_zero() || is_overdue || is_urgent() {
                 return self.reserve_seeks(operations, now());
             }
@@ -291,7 +337,7 @@ impl ShardDisk {
     #[inline]
     pub fn reserve_seeks(&self, operations: u32, now: Instant) {
         if let Some(seek) = self.seek_time() {
-            let (seeks, time) = (&self.scheduler.seeks, seek * operations);
+            let (seeks, time) = (&self.scheduler.turns.seeks, seek * operations);
             seeks.reserve(time.div_f64(MAX_UTILIZATION), Duration::ZERO, now);
             seeks.limit_debt(MAX_GAP_WAIT, now);
         }
@@ -316,11 +362,13 @@ impl ShardDisk {
     /// The operation `began` when the shard's [`idle_time`] was `idle`.
     fn completed(&self, kind: IoKind, bytes: u64, began: Instant, idle: Duration) {
         let ended = now();
-        let (took, transfer) = (ended - began, self.scheduler.cost(bytes, 0));
+        let (took, transfer) = (ended - began, self.transfer_time(bytes));
         self.shortest
             .update(|it| Some(it.map_or(took, |it| it.min(took))));
         let latency = took.saturating_sub(transfer).max(took / 8);
-        let usual = self.usual[kind as usize].get().unwrap_or(latency);
+        let first = &self.scheduler.plan.first_latencies[kind as usize];
+        let first = || latency.min(*first.get_or_init(|| latency));
+        let usual = self.usual[kind as usize].get().unwrap_or_else(first);
         let allowed = usual * LATE_FACTOR + 2 * transfer + JITTER;
         // A late operation counts little, or lasting saturation would soon look usual.
         let usual = match latency < usual {
@@ -330,23 +378,19 @@ impl ShardDisk {
         };
         self.usual[kind as usize].set(Some(usual.max(Duration::from_micros(5))));
         if matches!(kind, IoKind::Commit | IoKind::WriteOut) {
-            self.scheduler.unsynced_bytes.fetch_add(bytes, Relaxed);
+            self.unsynced_bytes.update(|it| it + bytes);
         }
-        let moved = if kind == IoKind::Fsync { 0 } else { bytes };
-        self.scheduler.window.add(1, moved);
+        self.counts.borrow_mut().busy += took.min(ended - self.last_ended.replace(ended));
         if took > allowed {
-            self.count_late(
-                kind,
-                took - allowed,
-                idle_time().saturating_sub(idle),
-                ended,
-            );
+            self.count_late(took - allowed, idle_time().saturating_sub(idle), ended);
         }
-        self.scheduler.advance(ended);
+        self.count(1, if kind == IoKind::Fsync { 0 } else { bytes });
+        self.report_if_due(ended);
     }
 
+    /// Counts an operation that ends `late`, and in whose time the shard was `idle` for so long.
     #[cold]
-    fn count_late(&self, kind: IoKind, late: Duration, idle: Duration, now: Instant) {
+    fn count_late(&self, late: Duration, idle: Duration, now: Instant) {
         if self
             .run_queue
             .get()
@@ -357,15 +401,55 @@ impl ShardDisk {
             let part = waited.saturating_sub(before).div_duration_f64(now - then);
             self.cpu_wait.set(part);
         }
-        let is_commit = matches!(kind, IoKind::Commit | IoKind::Fsync);
-        let (window, at) = (&self.scheduler.window, self.scheduler.nanos(now));
-        window.add_late(late, idle, is_commit, self.cpu_wait.get(), at);
+        let (on_any_shard, mut counts) = (
+            &self.scheduler.plan.last_late_operation,
+            self.counts.borrow_mut(),
+        );
+        let late = late.min(now - self.last_late.replace(now));
+        counts.stood_still |= late.min(on_any_shard.age(now)) >= STANDSTILL;
+        on_any_shard.note(now);
+        counts.late_with_cpu += late;
+        // A shard that runs tasks sees a completion late, however fast the device is.
+        counts.late += late.min(idle);
+        counts.cpu_wait = self.cpu_wait.get();
     }
 
     /// Counts operations that were not timed, and their bytes.
     #[inline]
     pub fn count(&self, operations: u64, bytes: u64) {
-        self.scheduler.window.add(operations, bytes);
+        let mut counts = self.counts.borrow_mut();
+        counts.operations += operations;
+        counts.bytes += bytes;
+    }
+
+    /// Whether a background fsync is due. It always is at `most` unsynced bytes.
+    #[inline]
+    pub fn is_fsync_due(&self, most: u64) -> bool {
+        let options = &self.scheduler.options;
+        let limit = match options.max_unsynced_bytes {
+            Some(_) => FSYNC_BYTES,
+            None if options.has_volatile_cache => {
+                FSYNC_BYTES.max(OPERATIONS_PER_FSYNC * self.scheduler.bytes_per_operation())
+            }
+            None => most,
+        };
+        self.unsynced_bytes() >= limit.min(most)
+    }
+
+    #[inline]
+    pub fn fsync_began(&self) {
+        let reported = &self.scheduler.turns.unsynced_bytes;
+        // Only a report raises it, so this writes no more often.
+        if reported.load(Relaxed) > 0 {
+            reported.store(0, Relaxed);
+        }
+        self.unsynced_bytes.set(0);
+    }
+
+    /// The bytes written since the last fsync began, without those that other shards still report.
+    #[inline]
+    fn unsynced_bytes(&self) -> u64 {
+        self.scheduler.turns.unsynced_bytes.load(Relaxed) + self.unsynced_bytes.get()
     }
 
     #[inline]
@@ -378,14 +462,21 @@ impl ShardDisk {
     #[inline]
     pub fn waits_for_fsync(&self, began: Instant) -> bool {
         let is_slow = began.elapsed() >= SLOW_FSYNC.max(2 * self.usual_fsync());
-        is_slow && self.scheduler.options.has_volatile_cache
-            || self.scheduler.exceeds_recovery_limit()
+        let options = &self.scheduler.options;
+        let exceeds = |limit: u64| self.unsynced_bytes() >= limit.max(FSYNC_BYTES);
+        is_slow && options.has_volatile_cache || options.max_unsynced_bytes.is_some_and(exceeds)
+    }
+
+    /// The estimated bytes per second.
+    #[inline]
+    fn bandwidth(&self) -> f64 {
+        self.scheduler.plan.bandwidth.get()
     }
 
     /// The device's time for `bytes`.
     #[inline]
     pub fn transfer_time(&self, bytes: u64) -> Duration {
-        self.scheduler.cost(bytes, 0)
+        Duration::from_secs_f64(bytes as f64 / self.bandwidth())
     }
 
     /// The delay of an append that adds work of this `cost` to a `backlog`. It grows steeply as the

@@ -17,13 +17,6 @@ pub enum IoClass {
     Upload,
 }
 
-impl IoClass {
-    /// Whether the class is slowed down as soon as producers notice it. No append waits for it.
-    pub(super) fn follows_latency(self) -> bool {
-        matches!(self, Self::Replication | Self::Scrub | Self::Upload)
-    }
-}
-
 /// The shares, in the order of [`IoClass`].
 const SHARES: [f64; 6] = [20.0, 20.0, 10.0, 8.0, 2.0, 10.0];
 pub(super) const CLASSES: usize = SHARES.len();

@@ -1,5 +1,4 @@
-//! Times a partition's appends for the disk scheduler, which paces replica copies and background
-//! checks by that latency.
+//! Times a partition's appends for the disk scheduler, which paces background I/O by that latency.
 
 use std::num::NonZeroU32;
 

@@ -27,10 +27,7 @@ impl PartitionLog {
     /// The size of the next read or write for a follower that catches up, at most `largest`.
     #[doc(hidden)]
     pub fn catch_up_step(&self, largest: usize) -> usize {
-        match self.yields_to_producers() {
-            true => self.resources.disk.small_step(largest),
-            false => largest,
-        }
+        self.resources.disk.step(largest)
     }
 
     /// Waits for the disk scheduler, after `bytes` were read from the offset `from`. A follower that

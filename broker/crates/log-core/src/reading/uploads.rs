@@ -30,10 +30,7 @@ impl PartitionLog {
     ) -> LocalBoxFuture<'_, Result<Bytes, ReadError>> {
         Box::pin(async move {
             let disk = &self.resources.disk;
-            let step = match disk.has_producers() {
-                true => disk.small_step(READ_BYTES),
-                false => READ_BYTES,
-            };
+            let step = disk.step(READ_BYTES);
             let end = self.end_of_upload(offsets.start, offsets.end);
             let read = self.read(offsets.start, end, step).await?;
             if end < offsets.end && read.is_empty() {

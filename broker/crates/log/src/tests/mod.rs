@@ -32,6 +32,7 @@ mod layers;
 mod lost_journals;
 mod manifests;
 mod many_partitions;
+mod many_shards;
 mod memory;
 mod moved_partitions;
 mod new_journals;

@@ -11,7 +11,7 @@
 //! Loads of 1 and 30 % meet five stalls of 50 ms to 5 s. From 100 ms after the device could have
 //! caught up, each second's p50 and p99 must be within 1.5 times the highest without stalls.
 //!
-//! Not simulated: consumers, retention, the scrub, CPU time, the file system's own journal, and the
+//! Not simulated: retention, the scrub, CPU time, the file system's own journal, and the
 //! write-back of the page cache ring.
 
 use std::time::Duration;

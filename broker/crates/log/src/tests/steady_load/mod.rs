@@ -2,10 +2,11 @@
 //! must not come in bursts, and a stall must not be taken for a limit.
 //!
 //! No 100 ms may submit more than the device serves in that time. The p99 must stay within 1.5 times
-//! that of a device without limits, and return there after a stall. Not simulated: consumers,
+//! that of a device without limits, and return there after a stall. Not simulated:
 //! retention, the scrub, CPU time, the file system's own journal, and the write-back of the page
 //! cache ring.
 
+mod background;
 mod demand;
 mod load;
 mod producer;

@@ -43,6 +43,7 @@ pub(super) async fn produce(
                     log.changed().await;
                 }
                 log.set_high_watermark(end);
+                log.note_acknowledged(end);
             }
             latencies.push(request.due.elapsed() + ROUND_TRIP);
         }
@@ -69,6 +70,7 @@ pub(super) async fn produce(
             }
         }
         join_all(waiting).await;
+        ends.iter().for_each(|(log, _)| log.time_append());
         assert!(sender.send(Request { due, ends }).await.is_ok());
         due += load.interval;
         sleep_until(due.max(now() + MIN_INTERVAL)).await;
