@@ -114,6 +114,16 @@ pub fn is_journal_copied(storage: &Storage) -> LocalBoxFuture<'_, Result<bool, R
     })
 }
 
+/// Whether the file at `path` is known to be unchanged since the last run began. The times of a copy
+/// say nothing about that.
+pub(super) async fn predates_last_run(storage: &Storage, path: &Path) -> io::Result<bool> {
+    if find_origin(storage).await? != Origin::Original {
+        return Ok(false);
+    }
+    let start = storage.file_stamp(&start_checkpoint_path()).await?;
+    Ok(storage.file_stamp(path).await?.changed_ns < start.changed_ns)
+}
+
 async fn find_origin(storage: &Storage) -> io::Result<Origin> {
     let Some(start) = if_found(storage.file_stamp(&start_checkpoint_path()).await)? else {
         return Ok(Origin::Unknown);

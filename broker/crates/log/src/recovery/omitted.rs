@@ -12,8 +12,8 @@
 //! - an entry that is older than its shard's checkpoint, or entries of several shards;
 //! - for a new partition, a `leader-epoch-checkpoint` together with a segment that is non-empty or
 //!   does not start at 0 (Kafka writes that file for empty partitions too);
-//! - for an older partition, a trimmed segment beyond the known end, or no segment at the log start
-//!   offset.
+//! - for an older partition, a segment that the last run trimmed beyond the known end, or no segment
+//!   at the log start offset.
 //!
 //! A crash alone leaves none of these, because appends write whole blocks.
 
@@ -34,6 +34,7 @@ use corelog_runtime::{BLOCK, Storage};
 use corelog_types::TopicPartition;
 
 use super::KnownTopics;
+use super::copied_directory::predates_last_run;
 use super::last_run::{LastRun, LastShard};
 use super::owners::unlisted_owners;
 use super::scan::ShardJournal;
@@ -209,6 +210,11 @@ async fn changed_since_checkpoint(
         let known = ends.iter().find(|it| it.0 == base).map_or(0, |it| it.1);
         if entry.len > known && !entry.len.is_multiple_of(BLOCK as u64) {
             let path = dir.join(&entry.name);
+            // A crash during a truncation leaves such a file until the partition is next opened.
+            let is_left_over = predates_last_run(storage, &path).await;
+            if is_left_over.map_err(RecoveryError::io("stat", &path))? {
+                continue;
+            }
             let (path, length) = (path.display(), entry.len);
             return Ok(Some(format!("{path} was trimmed to {length} bytes")));
         }
