@@ -5,10 +5,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use corelog_metadata::{BrokerDefaults, MetadataImage};
+pub use corelog_replica::replication::LocalImage;
 use corelog_runtime::{Notified, Notify};
-
-/// One shard's handle to an image. A clone does not write to the count that all shards share.
-pub type LocalImage = Rc<Arc<MetadataImage>>;
 
 pub(super) struct MetadataCache {
     image: RefCell<LocalImage>,

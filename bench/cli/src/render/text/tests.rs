@@ -170,6 +170,7 @@ fn group() -> Group {
         partitions: 16,
         throughput: Throughput {
             what: "4 members, from the beginning".into(),
+            busiest_shard: None,
             mb_per_s: 630.0,
             measured_s: None,
             disk_bytes_per_byte: None,

@@ -5,8 +5,8 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
-use std::sync::{Arc, Weak};
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
 
 use corelog_metadata::MetadataImage;
 use corelog_protocol::kafka::messages::fetch::{self, ForgottenTopic};
@@ -38,7 +38,7 @@ pub(super) struct FetchPartitions {
     order: Vec<usize>,
     full_requests: u64,
     /// What the topics were resolved against.
-    image: Weak<MetadataImage>,
+    image: Weak<Arc<MetadataImage>>,
 }
 
 pub(super) struct Topic {
@@ -89,7 +89,7 @@ impl FetchPartitions {
             rejected: BTreeSet::new(),
             order: Vec::new(),
             full_requests: 0,
-            image: Arc::downgrade(&router.image()),
+            image: Rc::downgrade(&router.image()),
         })
     }
 
@@ -211,10 +211,11 @@ impl FetchPartitions {
     /// that a request does not name.
     pub(super) fn check_topics(&mut self, access: &Access) {
         let router = access.router();
-        if router.with_image(|image| std::ptr::eq(image, self.image.as_ptr())) {
+        let image = router.image();
+        if Rc::as_ptr(&image) == self.image.as_ptr() {
             return;
         }
-        self.image = Arc::downgrade(&router.image());
+        self.image = Rc::downgrade(&image);
         for topic in self.topics.values().cloned().collect::<Vec<_>>() {
             self.resolve(&topic, access);
         }

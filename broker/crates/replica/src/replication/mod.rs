@@ -104,13 +104,15 @@ pub fn receive_budget_of(config: &BrokerConfig) -> usize {
     config.shard_memory_bytes.as_usize() / 8
 }
 
+/// One shard's handle to an image. A clone does not write to the count that all shards share.
+pub type LocalImage = Rc<Arc<MetadataImage>>;
+
 /// State shared by the leader and follower sides.
 struct ReplicationContext {
     parts: ReplicationParts,
     /// Added to `lag_max` while most brokers' disks are slow.
     disk_allowance: Cell<Duration>,
-    /// In an `Rc`, so that a clone does not write to the count that all shards share.
-    image: RefCell<Rc<Arc<MetadataImage>>>,
+    image: RefCell<LocalImage>,
     closing: ShutdownSignal,
     lost_leaders: RefCell<LostLeaders>,
     log_rate_limiter: RefCell<LogRateLimiter>,
@@ -296,7 +298,7 @@ impl Drop for Replication {
 }
 
 impl ReplicationContext {
-    fn image(&self) -> Rc<Arc<MetadataImage>> {
+    fn image(&self) -> LocalImage {
         Rc::clone(&self.image.borrow())
     }
 

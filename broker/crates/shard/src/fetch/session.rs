@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
-use std::sync::{Arc, Weak};
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -50,7 +51,7 @@ pub struct FetchSession {
     // What the entries were validated for.
     pub(super) reader: Option<Reader>,
     isolation: IsolationLevel,
-    image: Weak<MetadataImage>,
+    image: Weak<Arc<MetadataImage>>,
     alarm: Alarm,
     memory: Option<Permit>,
     kept_memory: Option<Permit>,
@@ -318,8 +319,9 @@ impl FetchSession {
         let (router, Some(reader)) = (&self.router, &self.reader) else {
             return;
         };
-        if !router.with_image(|image| std::ptr::eq(image, self.image.as_ptr())) {
-            self.image = Arc::downgrade(&router.image());
+        let image = router.image();
+        if Rc::as_ptr(&image) != self.image.as_ptr() {
+            self.image = Rc::downgrade(&image);
             self.entries.invalidate(|it| {
                 router.near_at(reader, it.id(), it.position.fetch_offset) != it.preferred_replica
             });
