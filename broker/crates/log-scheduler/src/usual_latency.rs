@@ -13,8 +13,8 @@ pub(super) const TOLERATED: f64 = 0.01;
 /// Buckets of a quarter of an octave, from a microsecond to a minute.
 const BUCKETS_PER_OCTAVE: u32 = 4;
 const BUCKETS: usize = 26 * BUCKETS_PER_OCTAVE as usize;
-/// With fewer appends nothing is usual yet. With more, the older ones lose half their weight.
-const MIN_APPENDS: u64 = 32;
+/// With more appends, the older ones lose half their weight. There is no minimum, which would take
+/// many lightly loaded shards long to reach. An estimate that is too low lets background I/O rest.
 const MAX_APPENDS: u64 = 1 << 14;
 
 /// The recent latencies of one shard's appends.
@@ -50,7 +50,7 @@ impl UsualLatency {
 
     pub(super) fn update(&self) {
         let total = self.total.get();
-        if total < MIN_APPENDS {
+        if total == 0 {
             return;
         }
         let mut slower = 0;
@@ -98,6 +98,14 @@ mod tests {
             usual.learn(MS, 1000);
             usual.update();
         }
+        assert!(usual.is_late(2 * MS) && !usual.is_late(MS));
+    }
+
+    #[test]
+    fn one_append_gives_an_estimate() {
+        let usual = UsualLatency::default();
+        usual.learn(MS, 1);
+        usual.update();
         assert!(usual.is_late(2 * MS) && !usual.is_late(MS));
     }
 

@@ -62,6 +62,8 @@ impl ShardState {
             has_applied.wait().await;
             has_applied.clear();
             let (image, removals) = (self.image(), self.replicas.removals());
+            let is_deleted = |id: TopicPartition| image.is_deleted(id.topic_id);
+            self.moves.held.wait_for_moves(is_deleted).await;
             removals.wait_for_deleted_topics(&image).await;
             self.mesh.report_applied(image.offset).await;
         }
@@ -102,6 +104,9 @@ impl ShardState {
         self.open_assigned(&new, changes.opened, start).await;
         self.metadata.publish(Arc::clone(&new));
         self.ownership().forget_placed(&new, &new);
+        if !self.ownership().misplaced.borrow().is_empty() {
+            self.peers.replication().owners_changed();
+        }
         self.moves.forget_ended_epochs(&new);
         self.start_all_coordinators();
         self.schedule_deferred_opens();

@@ -1,6 +1,7 @@
 //! Routes and executes the requests over many partitions whose order does not matter: all but
 //! produces and fetches. The owning shards work concurrently.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use corelog_collections::DynSort;
@@ -10,7 +11,7 @@ use corelog_replica::partition::{
     ListOffsetsCommand, ListOffsetsOutcome, ListedOffset, MirrorCommand, Outcome, Partition,
     PartitionSize, ProducerDescription, ReadFrom, TierOffset,
 };
-use corelog_runtime::{Instant, spawn};
+use corelog_runtime::{Instant, spawn, timeout};
 use corelog_types::{ApiError, TopicPartition};
 use futures_util::future::{LocalBoxFuture, join, join_all};
 use futures_util::{StreamExt, stream};
@@ -20,6 +21,7 @@ use super::forwarders::Forwarders;
 use super::message::ShardMessage;
 use super::router::{PartitionLocation, Router, not_leader_outcome};
 use super::serve::local_partition;
+use super::shard_moves::MOVE_WAIT;
 use super::split_request::{ForwardedPart, SplitRequest};
 use super::state::ShardState;
 
@@ -88,6 +90,12 @@ impl Router {
         request: R,
         commands: Vec<Result<R::Command, ApiError>>,
     ) -> Vec<Outcome<R::Output>> {
+        let held = &self.shard.moves.held;
+        if !held.is_empty() {
+            let ids = BTreeSet::from_iter(commands.iter().flatten().map(R::partition));
+            let moved = held.wait_for_moves(|id| ids.contains(&id));
+            let _ = Box::pin(timeout(MOVE_WAIT, moved)).await;
+        }
         let mut outcomes = Vec::with_capacity(commands.len());
         let (mut local, mut local_indexes) = (Vec::new(), Vec::new());
         let mut others = SplitRequest::new();

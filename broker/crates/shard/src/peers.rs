@@ -106,7 +106,7 @@ impl Shard {
     /// Starts replication. Must be called after [`Shard::serve_peer_connections`] and before the shard follows
     /// the metadata.
     pub fn replicate(&self, config: &BrokerConfig, throttles: Arc<Throttles>) {
-        let shard = &self.0;
+        let (shard, weak) = (&self.0, Rc::downgrade(&self.0));
         let parts = ReplicationParts {
             broker: shard.broker_id(),
             peers: shard
@@ -118,6 +118,7 @@ impl Shard {
             throttles,
             lag_max: config.replica_lag_time_max,
             receive_budget: receive_budget_of(config),
+            other_owner: Box::new(move |id| weak.upgrade()?.other_owner_of_moved(id)),
         };
         shard
             .peers

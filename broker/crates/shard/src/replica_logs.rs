@@ -8,7 +8,6 @@ use std::sync::Arc;
 use corelog_collections::InsertAll;
 use corelog_protocol::native::messages::ReplicaLog;
 use corelog_protocol::{ShardId, TopicId};
-use corelog_replica::partition::Partition;
 use corelog_runtime::yield_now;
 use corelog_types::TopicPartition;
 use futures_util::future::{LocalBoxFuture, join_all};
@@ -77,26 +76,11 @@ impl ShardState {
                     is_damaged: is_damaged
                         || partition.has_read_corruption() && !self.expects_repair(id),
                     shard: self.id(),
-                    obstacle: self.obstacle_to_move(id, &partition).map(Cow::Borrowed),
+                    obstacle: self.obstacle_to_move(id).map(Cow::Borrowed),
                 },
             );
         }
         logs
-    }
-
-    fn obstacle_to_move(&self, id: TopicPartition, partition: &Partition) -> Option<&'static str> {
-        self.ownership().due_move(&self.image(), id)?;
-        if self.storage.log().short_of_room_for().is_some() {
-            Some("the disk is full")
-        } else if self.replicas.damaged().contains(id) || self.backfills.is_paused(id) {
-            Some("it is being repaired")
-        } else if self.peers.replication().awaits_leader_move(id) {
-            Some("the leader must move first")
-        } else if !partition.may_move() {
-            Some("its leader or ISR is changing")
-        } else {
-            None
-        }
     }
 }
 

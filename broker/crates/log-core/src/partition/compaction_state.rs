@@ -13,7 +13,8 @@ pub struct CompactionState {
     /// A swap is in progress and the files differ from the segment list. No other task may add or
     /// remove closed segments.
     pub swapping: Cell<bool>,
-    pub(crate) is_interrupted: Cell<bool>,
+    /// A move waits for the compaction or the repair that is running.
+    pub is_interrupted: Cell<bool>,
     /// A batch could not be read.
     pub(crate) uncleanable: Cell<bool>,
     /// Expired tombstones and markers stay, because a replica is being copied.

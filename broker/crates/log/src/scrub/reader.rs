@@ -66,10 +66,11 @@ impl<'a> PacedReader<'a> {
         })
     }
 
-    /// Fails if what was read so far may no longer be the log's.
+    /// Fails if what was read so far may no longer be the log's, or the log moves to another shard.
     pub(super) fn check_current(&self) -> Result<(), RepairError> {
         let is_truncated = self.log.state().truncations() != self.truncations;
-        match is_truncated || self.segment.is_retired() || self.log.is_going_away() {
+        let is_leaving = self.log.is_going_away() || self.log.compaction.is_interrupted.get();
+        match is_truncated || self.segment.is_retired() || is_leaving {
             true => Err(RepairError::Interrupted),
             false => Ok(()),
         }

@@ -1,7 +1,8 @@
 //! Maps the partitions that this shard follows to the leader links that replicate them.
 //!
 //! When the metadata moves a partition to another shard of its leader, the session stays with the old
-//! shard until that ends it. The leader needs its followers to complete its last produces there.
+//! shard until that ends it. The leader needs its followers to complete its last produces there. A
+//! new session begins with the shard of the metadata, which names the old one until the move is done.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -38,7 +39,7 @@ struct LinkAssignment {
     partition: Rc<Partition>,
     route: Route,
     epoch: LeaderEpoch,
-    /// The leader's shard for the next session, if that is another.
+    /// The leader's shard by the metadata, if the session is with another.
     next_shard: Option<ShardId>,
 }
 
@@ -92,6 +93,16 @@ impl FollowerLinks {
         }
     }
 
+    /// Moves a partition to the link to another shard of the same leader.
+    pub(super) fn change_shard(self: &Rc<Self>, id: TopicPartition, shard: ShardId) {
+        if let Some(mut assignment) = self.take(id) {
+            let by_metadata = assignment.next_shard.unwrap_or(assignment.route.1);
+            assignment.next_shard = Some(by_metadata).filter(|it| *it != shard);
+            assignment.route.1 = shard;
+            self.put(id, assignment);
+        }
+    }
+
     pub(super) fn awaits_leader_move(&self, id: TopicPartition) -> bool {
         let assignments = self.assignments.borrow();
         assignments
@@ -101,10 +112,9 @@ impl FollowerLinks {
 
     /// Called for a partition without a session. Moves it to its leader's next shard, if there is one.
     pub(super) fn follow_moved_leader(self: &Rc<Self>, id: TopicPartition) {
-        if self.awaits_leader_move(id)
-            && let Some(assignment) = self.take(id)
-        {
-            self.put(id, assignment);
+        let next = (self.assignments.borrow().get(&id)).and_then(|it| it.next_shard);
+        if let Some(shard) = next {
+            self.change_shard(id, shard);
         }
     }
 
@@ -140,10 +150,7 @@ impl FollowerLinks {
         Some(assignment)
     }
 
-    fn put(self: &Rc<Self>, id: TopicPartition, mut assignment: LinkAssignment) {
-        if let Some(shard) = assignment.next_shard.take() {
-            assignment.route.1 = shard;
-        }
+    fn put(self: &Rc<Self>, id: TopicPartition, assignment: LinkAssignment) {
         let mut links = self.links.borrow_mut();
         let (link, _) = links.entry(assignment.route).or_insert_with(|| {
             let link = LeaderLink::new(Rc::clone(self), assignment.route);

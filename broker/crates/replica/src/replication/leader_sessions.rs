@@ -165,8 +165,10 @@ impl LeaderSessions {
         if feed.led.is_none() {
             let epoch = position.reached.leader_epoch;
             let Some(led) = self.leading.get(feed.id).filter(|led| led.epoch == epoch) else {
-                self.early.insert(number);
-                return;
+                return match (self.leading.context.parts.other_owner)(feed.id) {
+                    Some(owner) => self.end_with(number, LeaderMessage::OtherShard(owner)),
+                    None => _ = self.early.insert(number),
+                };
             };
             if !led.admit(feed.session) {
                 return self.end_with(number, LeaderMessage::Retry);

@@ -97,7 +97,7 @@ impl LeaderPartitions {
             return;
         }
         self.remove(id);
-        let number = self.next_number.replace(self.next_number.get() + 1);
+        let number = self.begin_generation();
         let led = Rc::new(LeaderPartition {
             id,
             partition: Rc::clone(partition),
@@ -111,9 +111,6 @@ impl LeaderPartitions {
         led.watch.mark_changed();
         self.numbered.borrow_mut().insert(number, Rc::clone(&led));
         self.led.borrow_mut().insert(id, led);
-        for follower_connection in self.connections.borrow().iter().filter_map(Weak::upgrade) {
-            follower_connection.notify();
-        }
         let mut isr_checker = self.isr_checker.borrow_mut();
         isr_checker.get_or_insert_with(|| spawn(Rc::clone(self).run_isr_checks()));
         self.wakeup.notify();
@@ -131,7 +128,15 @@ impl LeaderPartitions {
         self.led.borrow().get(&id).cloned()
     }
 
-    /// Changes whenever this shard starts leading a partition or a new epoch.
+    /// Makes the sessions that wait for a leader check again. Returns a new number.
+    pub(super) fn begin_generation(&self) -> u64 {
+        for follower_connection in self.connections.borrow().iter().filter_map(Weak::upgrade) {
+            follower_connection.notify();
+        }
+        self.next_number.replace(self.next_number.get() + 1)
+    }
+
+    /// Changes whenever this shard starts leading a partition or a new epoch, or owners change.
     pub(super) fn generation(&self) -> u64 {
         self.next_number.get()
     }

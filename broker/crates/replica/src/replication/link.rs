@@ -230,6 +230,12 @@ impl LeaderLink {
                             self.following.change_priority(id, priority);
                         }
                     }
+                    (number, LeaderMessage::OtherShard(shard)) => {
+                        let id = self.follower_sessions.borrow().partition_of(number);
+                        if let Some(id) = id {
+                            self.following.change_shard(id, shard);
+                        }
+                    }
                 }
             }
             if exchange.is_echo_due() {

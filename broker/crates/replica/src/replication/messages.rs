@@ -6,7 +6,7 @@
 //! in flight from earlier sessions.
 
 use corelog_peer::ConnectionError;
-use corelog_protocol::{LeaderEpoch, Offset};
+use corelog_protocol::{LeaderEpoch, Offset, ShardId};
 use corelog_types::{FieldReader, TopicPartition};
 
 use crate::partition::{
@@ -96,6 +96,9 @@ pub(super) enum LeaderMessage {
     Retry,
     /// Ends the session. The follower immediately starts another at this priority.
     Move(Priority),
+    /// Ends the session. The follower immediately starts another with this shard, which has the
+    /// partition whatever the metadata says.
+    OtherShard(ShardId),
 }
 
 /// The credit consumed by a replica batch with `length` bytes of payload.
@@ -242,6 +245,10 @@ impl LeaderMessage {
                 begin_item(4, session, bytes);
                 bytes.push(*priority as u8);
             }
+            Self::OtherShard(shard) => {
+                begin_item(8, session, bytes);
+                bytes.extend(shard.get().to_le_bytes());
+            }
         }
     }
 
@@ -268,6 +275,7 @@ impl LeaderMessage {
             }),
             3 => Self::Retry,
             4 => Self::Move(Priority::read(fields)?),
+            8 => Self::OtherShard(ShardId::new(fields.u16()?)),
             _ => return None,
         };
         Some((session, push))

@@ -58,7 +58,7 @@ use corelog_config::BrokerConfig;
 use corelog_log::ShardLog;
 use corelog_metadata::MetadataImage;
 use corelog_peer::{Peers, Stream};
-use corelog_protocol::{BrokerId, LeaderEpoch, RouteHint};
+use corelog_protocol::{BrokerId, LeaderEpoch, RouteHint, ShardId};
 use corelog_runtime::{ShutdownSignal, now};
 use corelog_telemetry::log_rate_limiter::LogRateLimiter;
 use corelog_telemetry::metrics::{FollowerLags, ShardMetrics};
@@ -97,6 +97,8 @@ pub struct ReplicationParts {
     pub lag_max: Duration,
     /// See [`receive_budget_of`].
     pub receive_budget: usize,
+    /// The other shard of this broker to which a follower of a moved partition is sent.
+    pub other_owner: Box<dyn Fn(TopicPartition) -> Option<ShardId>>,
 }
 
 /// The part of `shard.memory.bytes` for what a follower has received and not appended yet.
@@ -206,6 +208,13 @@ impl Replication {
         if let Some(started) = self.running() {
             started.leading.remove(id);
             started.following.remove(id);
+        }
+    }
+
+    /// Must be called when [`ReplicationParts::other_owner`] may have a new result.
+    pub fn owners_changed(&self) {
+        if let Some(started) = self.running() {
+            started.leading.begin_generation();
         }
     }
 

@@ -21,6 +21,7 @@ use super::response::Response;
 use super::spares::FetchSpares;
 use super::{BYTES_PER_PARTITION, SessionId};
 use crate::forwarder::Forwarded;
+use crate::shard_moves::MOVE_WAIT;
 use crate::{Reader, Router, ShardMessage};
 
 /// A session of this size counts as a part of its connection, and needs no reservation.
@@ -31,10 +32,6 @@ const MEMORY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// The longest that a fetch holds back an error of the object store.
 const STORE_ERROR_WAIT: Duration = Duration::from_secs(1);
-
-/// How long a fetch waits for a partition that moves to another shard. An error would make the
-/// consumer back off for longer than a move takes.
-const MOVE_WAIT: Duration = Duration::from_millis(500);
 
 /// The partitions that a consumer reads, each in a *slot* that the caller numbers from 0.
 pub struct FetchSession {
@@ -202,11 +199,12 @@ impl FetchSession {
                 continue;
             }
             if self.reads_moving_partition()
-                && time < *move_deadline.get_or_insert(time + MOVE_WAIT)
+                && let until = *move_deadline.get_or_insert(time + MOVE_WAIT)
+                && time < until
             {
                 drop(attached);
                 let released = self.router.shard.moves.held.released();
-                let _ = Box::pin(timeout(MOVE_WAIT, released)).await;
+                let _ = Box::pin(timeout(until - time, released)).await;
                 time = now();
                 continue;
             }

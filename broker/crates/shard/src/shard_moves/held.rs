@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use corelog_protocol::ErrorCode;
 use corelog_replica::partition::{ProduceCommand, ProduceProtocol, ProduceTicket};
@@ -12,6 +13,9 @@ use crate::Router;
 
 /// With this much held on the shard, a connection that adds more stops reading.
 const FULL_BYTES: usize = 4 << 20;
+/// How long other requests wait for a move. An error would make the client back off for longer than
+/// a move takes.
+pub(crate) const MOVE_WAIT: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
 pub(crate) struct HeldProduces {
@@ -75,6 +79,13 @@ impl HeldProduces {
 
     pub(crate) async fn wait_for_capacity(&self) {
         while self.is_full() {
+            self.released().await;
+        }
+    }
+
+    /// Waits until no partition is held that `matters`.
+    pub(crate) async fn wait_for_moves(&self, matters: impl Fn(TopicPartition) -> bool) {
+        while self.queues.borrow().keys().any(|id| matters(*id)) {
             self.released().await;
         }
     }

@@ -16,6 +16,7 @@ use super::message::Step;
 use crate::Router;
 use crate::observer::{MoveStep, ObservedEvent, emit};
 use crate::replicas::PartitionSlot;
+use crate::state::ShardState;
 
 /// How soon a partition that cannot move yet is tried again. It doubles up to the maximum.
 const BACKOFF: Duration = Duration::from_millis(20);
@@ -57,13 +58,34 @@ pub(crate) async fn move_partitions(router: Router) {
                 partition = image
                     .topic_by_id(first.topic_id)
                     .map(|it| it.partition_dir_name(first.partition)),
-                "a partition has not moved to its new shard. It waits while it is offline or being \
-                 repaired, while the disk is full, and for its leader's move"
+                reason = shard.obstacle_to_move(first),
+                "a partition has not moved to its new shard yet"
             );
         }
         let leader_moved = pin!(shard.peers.replication().leader_moved());
         let _ = timeout(backoff, select(changed, leader_moved)).await;
         backoff = MAX_BACKOFF.min(backoff * 2);
+    }
+}
+
+impl ShardState {
+    /// Why a partition that is due on another shard stays on this one.
+    pub(crate) fn obstacle_to_move(&self, id: TopicPartition) -> Option<&'static str> {
+        self.ownership().due_move(&self.image(), id)?;
+        if self.storage.log().short_of_room_for().is_some() {
+            return Some("the disk is full");
+        } else if self.replicas.damaged().contains(id) || self.backfills.is_paused(id) {
+            return Some("it is being repaired");
+        } else if self.peers.replication().awaits_leader_move(id) {
+            return Some("the leader must move first");
+        }
+        match self.replicas.get(id) {
+            Some(PartitionSlot::Open(partition)) => {
+                (!partition.may_move()).then_some("its leader or ISR is changing")
+            }
+            Some(PartitionSlot::Offline(_)) => Some("it is offline"),
+            None => (self.storage.log().is_open(id)).then_some("it is being opened or closed"),
+        }
     }
 }
 
@@ -147,18 +169,10 @@ impl Router {
         let Some(topic) = image.topic_by_id(id.topic_id) else {
             return false;
         };
-        let is_ready = match shard.replicas.get(id) {
-            Some(PartitionSlot::Open(partition)) => partition.may_move(),
-            Some(PartitionSlot::Offline(_)) => false,
-            None => !shard.storage.log().is_open(id),
-        };
-        is_ready
+        shard.obstacle_to_move(id).is_none()
             && shard.ownership().owner_in(&image, id) == shard.id()
             && shard.ownership().due_move(&image, id) == Some(to)
             && !shard.replicas.removals().concerns(&topic.name, id)
-            && !shard.replicas.damaged().contains(id)
-            && !shard.backfills.is_paused(id)
-            && !shard.peers.replication().awaits_leader_move(id)
     }
 
     /// Whether this shard has a produce that a move would drop or reorder.

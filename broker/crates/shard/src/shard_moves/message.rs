@@ -142,5 +142,6 @@ impl Router {
             shard.moves.held.release(self, id);
         }
         (shard.ownership()).forget_placed(&shard.image(), &shard.latest_image());
+        shard.peers.replication().owners_changed();
     }
 }

@@ -28,14 +28,15 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use corelog_metadata::MetadataImage;
-use corelog_protocol::LeaderEpoch;
+use corelog_protocol::{LeaderEpoch, ShardId};
 use corelog_runtime::Notify;
 use corelog_types::TopicPartition;
 
-pub(crate) use self::held::HeldProduce;
 use self::held::HeldProduces;
+pub(crate) use self::held::{HeldProduce, MOVE_WAIT};
 pub(crate) use self::leaving::move_partitions;
 pub(crate) use self::message::MoveMessage;
+use crate::state::ShardState;
 
 #[derive(Default)]
 pub(crate) struct ShardMoves {
@@ -57,5 +58,17 @@ impl ShardMoves {
             let found = image.partition(id.topic_id, id.partition);
             found.is_some_and(|(_, it)| it.leader_epoch == *epoch)
         });
+    }
+}
+
+impl ShardState {
+    /// The other shard that has a partition with a moved slot. None is known during the move.
+    pub(crate) fn other_owner_of_moved(&self, id: TopicPartition) -> Option<ShardId> {
+        let image = self.image();
+        let (_, state) = image.partition(id.topic_id, id.partition)?;
+        let owner = self
+            .ownership()
+            .owner(id, Some(state.placement.moved_slot?));
+        (owner != self.id() && !self.moves.held.contains(id)).then_some(owner)
     }
 }

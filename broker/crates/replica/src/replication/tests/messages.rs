@@ -1,6 +1,6 @@
 //! The fixtures were put together from `protocol/docs/peers.md`, not by this code.
 
-use corelog_protocol::{LeaderEpoch, Offset};
+use corelog_protocol::{LeaderEpoch, Offset, ShardId};
 use corelog_types::FieldReader;
 
 use super::rig::id;
@@ -116,6 +116,14 @@ fn reports_are_their_fixture() {
     let mut fields = FieldReader::new(REPORTS);
     assert_eq!(FollowerFrameHeader::read(&mut fields), Some(HEAD));
     assert_eq!(items(fields.rest(), FollowerMessage::read), Some(reports()));
+}
+
+#[test]
+fn another_shard_has_its_specified_bytes() {
+    let (push, mut bytes) = (LeaderMessage::OtherShard(ShardId::new(258)), Vec::new());
+    push.put(3, &mut bytes);
+    assert_eq!(bytes, [8, 3, 0, 0, 0, 0, 0, 0, 0, 2, 1]);
+    assert_eq!(items(&bytes, LeaderMessage::read), Some(vec![(3, push)]));
 }
 
 #[test]

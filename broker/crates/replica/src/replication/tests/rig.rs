@@ -260,6 +260,7 @@ impl Shard {
             ..BrokerConfig::default()
         });
         let parts = ReplicationParts {
+            other_owner: Box::new(|_| None),
             broker: self.broker,
             peers: Rc::clone(&peers),
             log: self.log.clone(),

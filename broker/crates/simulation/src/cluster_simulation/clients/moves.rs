@@ -4,11 +4,12 @@
 
 use std::rc::Rc;
 
-use corelog_protocol::ErrorCode;
 use corelog_protocol::native::{
     DrainBrokerRequest, DrainBrokerResponse, ElectLeadersRequest, ElectLeadersResponse, Election,
-    ReassignRequest, ReassignResponse, Reassignment,
+    MoveToShardsRequest, MoveToShardsResponse, ReassignRequest, ReassignResponse, Reassignment,
+    ShardMove,
 };
+use corelog_protocol::{ErrorCode, ShardId};
 use corelog_runtime::timeout;
 
 use super::super::cluster::Cluster;
@@ -16,7 +17,7 @@ use super::super::model::PartitionId;
 use super::super::plan::{Node, id_of};
 use super::super::random::{any, draw, once_in, pause, pick};
 use super::super::runner::SETTLE_TIMEOUT;
-use super::client::{Client, Target};
+use super::client::{Client, Target, UNLIMITED_TRIES};
 use super::inspector::healthy_image;
 
 pub(super) async fn run(mut client: Client) {
@@ -219,4 +220,13 @@ fn record_response(
             .note(format_args!("{what}: the response is {error:?}")),
     }
     is_success
+}
+
+pub(crate) async fn move_to_shard(client: &mut Client, partition_id: PartitionId, shard: ShardId) {
+    let topic = name_of(client, partition_id).unwrap();
+    let mut request = MoveToShardsRequest::default();
+    request.partitions = vec![ShardMove::new(topic, partition_id.1, shard)];
+    let error_of = |it: &MoveToShardsResponse| it.partitions[0].error;
+    let call = (Target::Any, &request, &[][..]);
+    client.call(UNLIMITED_TRIES, call, error_of).await;
 }

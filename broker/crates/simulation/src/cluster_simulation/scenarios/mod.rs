@@ -21,6 +21,7 @@ mod outdated;
 mod outliers;
 mod quorum;
 mod repairs;
+mod shards;
 mod slow_disks;
 mod topics;
 
@@ -268,6 +269,15 @@ fn leader_moves_lose_no_acks_zero_record() {
         CANARY_SEEDS,
         &|seed| run_scenario(seed, acks_zero::plan, scenario),
     );
+}
+
+#[test]
+fn followers_find_a_leader_that_cannot_move_to_its_shard() {
+    assert_passes(2, shards::plan, |cluster| {
+        Box::pin(shards::followers_start_while_the_leader_cannot_move(
+            cluster,
+        ))
+    });
 }
 
 #[test]
