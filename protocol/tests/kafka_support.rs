@@ -125,7 +125,7 @@ fn remark(api: KafkaApi) -> &'static str {
             "Responds when the controller has decided, and leadership has moved or nine tenths of `timeout_ms` have passed. An unfinished transfer gets REQUEST_TIMED_OUT, and continues"
         }
         KafkaApi::AlterPartitionReassignments => {
-            "Needs feature level 2. A node stands for its broker, whose shard follows from the partition; so too in the lists of throttled replicas"
+            "Needs feature level 2. A node stands for its broker, and a reassignment changes no shard; so too in the lists of throttled replicas"
         }
         KafkaApi::DescribeQuorum => {
             "Offsets count the entries of the metadata log. Brokers that do not vote are observers"

@@ -484,7 +484,7 @@ async fn acks_0_keeps_the_order_when_a_partition_moves_to_another_shard() {
     let config = broker
         .config()
         .set("acks", 0)
-        .set("metadata.max.age.ms", 10);
+        .set("metadata.max.age.ms", 100);
     let producer = Producer::new(&config).await.unwrap();
     let record = ProducerRecord::to("orders").partition(PartitionIndex::new(1));
     let first = producer.send(record.value("first")).await.unwrap();

@@ -138,7 +138,8 @@ fn settings(file: Option<&Path>) -> anyhow::Result<BrokerConfig> {
     let variables = std::env::vars_os()
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
     let variables = Vec::from_iter(variables);
-    layers.environment(variables.clone())?;
+    // The message has its cause already.
+    (layers.environment(variables.clone())).map_err(|it| anyhow::anyhow!("{it}"))?;
     // The image sets this.
     if std::env::var("CORELOG_KAFKA_ENVIRONMENT").is_ok_and(|it| it == "true") {
         layers.kafka_environment(variables)?;

@@ -40,7 +40,7 @@ fn the_directories_of_a_killed_cluster_hold_everything_and_the_broker_that_was_b
 
     let reported = cluster.run(&["cluster", "upgrade"]);
     assert!(
-        reported.contains("--finalize` raises it to 7"),
+        reported.contains("--finalize` raises it to 8"),
         "{reported}"
     );
     let reported = cluster.run(&["cluster", "upgrade", "--finalize", "--yes"]);

@@ -554,7 +554,7 @@ impl Report {
         let met = self.thresholds.iter().filter(|it| it.is_met);
         remarks.extend(met.map(|it| format!("Threshold met: {}.", it.what)));
         if self.tails_are_void() {
-            remarks.push("Steal has made the figures in brackets unreliable.".to_owned());
+            remarks.push("Steal has made any figures in brackets unreliable.".to_owned());
         }
         if self.settings.cores_shared {
             remarks.push(

@@ -159,6 +159,7 @@ impl Controller {
         if inputs.image.brokers.len() < 2 {
             self.balancing.status.borrow_mut().clear();
             self.balance_shards(balancer, &inputs, measurements).await;
+            self.balancing.status.borrow_mut().rounds += 1;
             return None;
         }
         let planned = self.plan_round(balancer, &inputs, Arc::clone(&measurements));

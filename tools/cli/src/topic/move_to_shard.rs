@@ -29,6 +29,7 @@ pub(crate) struct MoveToShardArguments {
     #[arg(long)]
     shard: u16,
     /// How long to wait for the replicas. After this time the command says why, and the move goes on.
+    /// A broker that hangs and is not fenced yet delays that by up to 20 s.
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "60s")]
     timeout: Duration,
     /// Only validate the request.
@@ -168,8 +169,8 @@ impl Goal {
         let named = self.replica(now, self.broker);
         if let Some(named) = named.filter(|it| it.assigned_shard != self.shard) {
             return vec![format!(
-                "broker {} assigns {name} to shard {}: its metadata lags, the leader has changed, or \
-                 the partition was moved again",
+                "broker {} assigns {name} to shard {}: its metadata lags, the leader or its \
+                 number of shards has changed, or the partition was moved again",
                 self.broker, named.assigned_shard
             )];
         }

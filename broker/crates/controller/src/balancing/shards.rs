@@ -9,6 +9,9 @@ use corelog_runtime::beside;
 use crate::event_loop::ControllerEvent;
 use crate::handle::Controller;
 
+/// The name in logs and metrics.
+pub(super) const RULE: &str = "shards";
+
 impl Controller {
     pub(super) async fn balance_shards(
         &self,
@@ -31,9 +34,10 @@ impl Controller {
         let _ = self.submit(event).await;
         let image = self.image();
         changes.retain(|it| it.is_shown_by(&image));
+        self.balancing.status.borrow_mut().shard_moves += changes.len() as u64;
         balancer.observe_slot_changes(&changes, inputs);
         for what in changes.iter().filter_map(|it| describe(&image, it)) {
-            tracing::info!(rule = "shards", "{what}");
+            tracing::info!(rule = RULE, "{what}");
             self.actions.record(ActionKind::Move, what);
         }
     }

@@ -12,6 +12,7 @@ use corelog_metadata::{
 use corelog_runtime::{Instant, now};
 use corelog_telemetry::metrics::{BalanceStats, ForecastStats, RuleStats};
 
+use super::shards;
 use crate::automation::{ActionLog, describe_move, reason_of_move};
 use crate::handle::Controller;
 
@@ -27,7 +28,8 @@ pub(super) struct Status {
     recent: VecDeque<(MoveView, Instant)>,
     /// By rule, and by whether they were cancellations.
     counts: BTreeMap<(BalanceRule, bool), u64>,
-    rounds: u64,
+    pub(super) shard_moves: u64,
+    pub(super) rounds: u64,
 }
 
 impl Status {
@@ -129,10 +131,15 @@ impl Controller {
             cancelled: count((rule, true)),
             is_unmet: status.is_unmet(rule),
         });
+        let shards = RuleStats {
+            rule: shards::RULE,
+            started: status.shard_moves,
+            ..RuleStats::default()
+        };
         BalanceStats {
             is_enabled: self.balancing.settings(&self.image()).is_enabled,
             rounds: status.rounds,
-            rules: rules.into(),
+            rules: rules.into_iter().chain([shards]).collect(),
             forecasts: self.forecast_stats(),
         }
     }

@@ -122,9 +122,15 @@ impl DataDir {
                     && matches!(file, ShardFile::Journal(index) if index >= files))
         };
         let journals = list(&self.path().join(JOURNAL_DIR))?.into_iter();
-        let journals = journals.filter(|entry| match ShardFile::progress_owner(&entry.path()) {
-            Some(shard) => usize::from(shard.get()) >= shards,
-            None => ShardFile::of(&entry.path()).is_some_and(is_unused),
+        let journals = journals.filter(|entry| {
+            let mut path = entry.path();
+            if path.extension().is_some_and(|it| it == "tmp") {
+                path.set_extension("");
+            }
+            match ShardFile::progress_owner(&path) {
+                Some(shard) => usize::from(shard.get()) >= shards,
+                None => ShardFile::of(&path).is_some_and(is_unused),
+            }
         });
         for unused in journals {
             let path = unused.path();
@@ -201,6 +207,7 @@ mod tests {
             "journal/shard-1.progress",
             "journal/shard-1.checkpoint",
             "journal/shard-1.blocks",
+            "journal/shard-1.checkpoint.tmp",
         ];
         for name in used.iter().chain(&unused) {
             fs::write(data_dir.path().join(name), "").unwrap();

@@ -49,7 +49,7 @@ pub enum RereadError {
     Stopping,
 }
 
-/// `None` while the records are being downloaded.
+/// `None` while the records are being downloaded, or their partition moves to another shard.
 type RereadResult = Result<Option<Bytes>, RereadError>;
 
 impl Router {
@@ -91,7 +91,13 @@ impl Router {
                 .await
                 .map_err(|_| RereadError::NoMemory)?;
             let began = *first_read.get_or_insert_with(now);
-            let pause = match self.reread_once(id, locations, range).await {
+            let owner = self.owner_of(id);
+            let has_moved = || self.shard.moves.held.contains(id) || self.owner_of(id) != owner;
+            let copy = match self.reread_once(id, locations, range).await {
+                Err(RereadError::Changed | RereadError::Unreadable(_)) if has_moved() => Ok(None),
+                copy => copy,
+            };
+            let pause = match copy {
                 Ok(Some(copy)) => {
                     let charge = self.shard.storage.log().charge_copy(copy.len());
                     return Ok(FetchedData::Forwarded(CopiedData::new(

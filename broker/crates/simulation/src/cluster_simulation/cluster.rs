@@ -13,7 +13,6 @@ use corelog_runtime::sim::{Machine, World};
 use corelog_runtime::{Event, Notify, spawn};
 use corelog_server::broker::shard_thread::ShardHooks;
 use corelog_shard::Router;
-use corelog_shard::observer::ObservedEvent as ShardEvent;
 
 use super::clients::client::ConnectionPool;
 use super::consumers::LeaderOffsets;
@@ -362,8 +361,8 @@ impl Cluster {
         if let ObservedEvent::Replica(event) = &event {
             self.observe_offsets(node, event);
         }
-        if let ObservedEvent::Shard(ShardEvent::Move(step)) = &event {
-            self.shard_moves.observe(node, *step);
+        if let ObservedEvent::Shard(event) = &event {
+            self.shard_moves.observe(node, event);
         }
         let checked = self.model().observe(node, event);
         if checked == Ok(true) {

@@ -30,6 +30,8 @@ const STEPS_A_START_MAX: u64 = 3_000;
 const STEPS_A_BLOCK_MAX: u64 = 1_000;
 /// Extra steps allowed per change of users, ACLs or quotas, which every node replicates and applies.
 const STEPS_A_SECURITY_CHANGE_MAX: u64 = 1_000;
+/// Extra steps allowed per command that moves partitions: each replica writes three checkpoints.
+const STEPS_A_SHARD_MOVE_MAX: u64 = 2_000;
 /// Extra steps allowed per request of [`super::finite_disks`], which sends them without a pause.
 const STEPS_A_REQUEST_MAX: u64 = 1_500;
 /// Extra steps allowed per write that a tiny TCP window has cut short.
@@ -150,6 +152,8 @@ pub(super) async fn await_and_verify(cluster: &Rc<Cluster>, scenario: LocalBoxFu
     let of_load = of_load + STEPS_A_SECURITY_CHANGE_MAX * changes.unwrap_or(0);
     let requests = cluster.model().counts.get("unpaced requests").copied();
     let of_load = of_load + STEPS_A_REQUEST_MAX * requests.unwrap_or(0);
+    let moves = cluster.model().counts.get("slots changed").copied();
+    let of_load = of_load + STEPS_A_SHARD_MOVE_MAX * moves.unwrap_or(0);
     if steps > STEPS_A_SECOND_MAX * (age.as_secs() + 1) + STEPS_A_START_MAX * starts + of_load {
         cluster.fail(format!("busy loop: {steps} steps in {age:?}"));
     }

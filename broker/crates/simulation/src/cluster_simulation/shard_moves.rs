@@ -2,7 +2,8 @@
 //! between those. Where faults are random, brokers also crash or lose power at the steps of a move.
 //! The workloads' own checks apply.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
 use corelog_log::{LogOptions, Recovered};
@@ -10,11 +11,11 @@ use corelog_metadata::command::{Command, NamedPartition, Outcome, ShardMove};
 use corelog_protocol::ShardId;
 use corelog_runtime::{BufferPool, Notify, spawn};
 use corelog_server::broker::shard_thread::ShardHooks;
-use corelog_shard::observer::MoveStep;
+use corelog_shard::observer::{MoveStep, ObservedEvent};
 use corelog_shard::{Router, Shard, ShardParts};
 
 use super::cluster::Cluster;
-use super::model::ExitKind;
+use super::model::{ExitKind, PartitionId};
 use super::plan::{Node, Plan};
 use super::random::{any, draw, pause, pause_micros, pick};
 use super::runner::{self, RunReport};
@@ -83,15 +84,34 @@ pub(super) struct ShardMoves {
     awaited: Cell<Option<MoveStep>>,
     reached_on: Cell<Node>,
     reached: Notify,
+    closings: RefCell<BTreeMap<(Node, PartitionId), u32>>,
 }
 
 impl ShardMoves {
-    pub(super) fn observe(&self, node: Node, step: MoveStep) {
-        if self.awaited.get() == Some(step) {
-            self.awaited.set(None);
-            self.reached_on.set(node);
-            self.reached.notify_waiters();
+    pub(super) fn observe(&self, node: Node, event: &ObservedEvent) {
+        match *event {
+            ObservedEvent::Move(step) if self.awaited.get() == Some(step) => {
+                self.awaited.set(None);
+                self.reached_on.set(node);
+                self.reached.notify_waiters();
+            }
+            ObservedEvent::Role(id, None) => {
+                let mut closings = self.closings.borrow_mut();
+                *closings
+                    .entry((node, (id.topic_id, id.partition)))
+                    .or_default() += 1;
+            }
+            _ => {}
         }
+    }
+
+    /// How often the node has closed its replica, which each move does.
+    pub(super) fn closings(&self, node: Node, id: PartitionId) -> u32 {
+        self.closings
+            .borrow()
+            .get(&(node, id))
+            .copied()
+            .unwrap_or(0)
     }
 
     pub(super) fn end(&self) {

@@ -177,7 +177,10 @@ pub(super) fn check(
             None if ShardFile::progress_owner(path).is_some() => found.progress(path),
             None if name.ends_with(".blocks") => found.blocks(path),
             None => {
-                let what = "no broker puts this file here";
+                let what = match name.ends_with(".tmp") {
+                    true => "an operation that was cut short left it, and no broker reads it",
+                    false => "no broker puts this file here",
+                };
                 findings.add(Finding::note(path, what));
                 Ok(())
             }

@@ -52,10 +52,14 @@ fn total(machine: &Machine, config: &BrokerConfig, shares: &Resources) -> u64 {
 }
 
 #[test]
-fn a_large_machine_changes_no_setting() {
+fn a_large_machine_lowers_no_setting() {
     let mut config = BrokerConfig::default();
     let shares = Resources::of(&machine(8), &mut config).unwrap();
-    assert_eq!(config, BrokerConfig::default());
+    let expected = BrokerConfig {
+        log_cleaner_dedupe_buffer_size: ByteSize::mib(8 * 64),
+        ..BrokerConfig::default()
+    };
+    assert_eq!(config, expected);
     assert_eq!(shares.cpus, (0..8).map(Some).collect::<Vec<_>>());
     assert_eq!(shares.files.segments, SEGMENTS_MAX);
     let mut options = ListenerOptions::from(&config);

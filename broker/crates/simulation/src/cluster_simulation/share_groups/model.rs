@@ -28,6 +28,8 @@ pub(super) struct Leadership {
     pub(super) epoch: LeaderEpoch,
     /// How often the node has warned that it unloads a share-partition.
     pub(super) failures: u32,
+    /// A move to another shard keeps the epoch.
+    pub(super) closings: u32,
 }
 
 pub(super) struct ShareModel {

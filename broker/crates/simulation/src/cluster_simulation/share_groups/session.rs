@@ -125,6 +125,7 @@ impl Session {
             node,
             epoch: cluster.leader_offsets().current_epoch(node, partition_id)?,
             failures: cluster.event_log.count(machine, FAILED_WRITE),
+            closings: cluster.shard_moves.closings(node, partition_id),
         })
     }
 }

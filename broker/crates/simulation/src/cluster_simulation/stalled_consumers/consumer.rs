@@ -48,6 +48,10 @@ impl Reference {
             while offset.get() < end {
                 transport.send(params, &[(id, offset)]).await.unwrap();
                 let data = transport.receive().await.unwrap().remove(0);
+                // A move between shards ends the reads that are under way.
+                if data.error == ErrorCode::NotLeaderOrFollower && topic.cluster.plan.moves_shards {
+                    continue;
+                }
                 assert_eq!(data.error, ErrorCode::None);
                 end = data.high_watermark;
                 for batch in split_batches(&data.batches).map(Result::unwrap) {
