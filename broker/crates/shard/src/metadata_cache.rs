@@ -31,9 +31,15 @@ impl MetadataCache {
         read(&self.image.borrow())
     }
 
-    /// Resolves at the first publication after this call, even one before the first poll.
+    /// Resolves at the first publication or change of owners after this call, even one before the
+    /// first poll.
     pub(super) fn changed(&self) -> Notified<'_> {
         self.changed.notified()
+    }
+
+    /// After a move, the same image gives this shard other partitions.
+    pub(super) fn owners_changed(&self) {
+        self.changed.notify_waiters();
     }
 
     pub(super) fn publish(&self, image: Arc<MetadataImage>) {

@@ -74,6 +74,5 @@ impl Router {
         self.release_everywhere(&arrival.ids);
         shard.raise_leader_epochs();
         shard.schedule_deferred_opens();
-        shard.moves.arrived.notify_waiters();
     }
 }

@@ -35,7 +35,7 @@ pub(crate) async fn move_partitions(router: Router) {
     let shard = &router.shard;
     let (mut backoff, mut warn_at) = (BACKOFF, None);
     while !shard.storage.log().is_closing() {
-        let changed = select(shard.metadata.changed(), shard.moves.arrived.notified());
+        let changed = shard.metadata.changed();
         let due = shard.ownership().due_moves(&shard.image());
         let Some(&first) = due.values().flatten().next() else {
             (backoff, warn_at) = (BACKOFF, None);

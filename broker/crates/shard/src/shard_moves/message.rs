@@ -115,8 +115,11 @@ impl Router {
 
     /// Makes every shard route `ids` to this one.
     pub(super) fn release_everywhere(&self, ids: &[TopicPartition]) {
+        if ids.is_empty() {
+            return;
+        }
         let (ids, owner) = (Arc::<[_]>::from(ids), self.shard_id());
-        for to in self.other_shards().filter(|_| !ids.is_empty()) {
+        for to in self.other_shards() {
             drop(self.send_step(to, |reply| Step::Release(Arc::clone(&ids), owner, reply)));
         }
         self.release(&ids, owner);
@@ -143,5 +146,6 @@ impl Router {
         }
         (shard.ownership()).forget_placed(&shard.image(), &shard.latest_image());
         shard.peers.replication().owners_changed();
+        shard.metadata.owners_changed();
     }
 }

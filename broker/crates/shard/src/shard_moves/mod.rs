@@ -29,7 +29,6 @@ use std::collections::BTreeMap;
 
 use corelog_metadata::MetadataImage;
 use corelog_protocol::{LeaderEpoch, ShardId};
-use corelog_runtime::Notify;
 use corelog_types::TopicPartition;
 
 use self::held::HeldProduces;
@@ -43,8 +42,6 @@ pub(crate) struct ShardMoves {
     pub(crate) held: HeldProduces,
     /// See [`ShardMoves::led_before`].
     led_before: RefCell<BTreeMap<TopicPartition, LeaderEpoch>>,
-    /// A partition that has arrived may have yet another slot.
-    arrived: Notify,
 }
 
 impl ShardMoves {
