@@ -15,8 +15,8 @@ use crate::measurements::{Measurements, partitions_of};
 
 /// A shard is busy above this multiple of its broker's [goal](BrokerShards::goal).
 const BUSY: f64 = 1.2;
-/// A partition fits on a shard up to this multiple.
-const FITS: f64 = 1.1;
+/// A partition fits on a shard up to this multiple. The gap to [`BUSY`] absorbs varying traffic.
+const FITS: f64 = 1.05;
 /// The part of its load by which a plan must relieve a busy shard.
 const GAIN_MIN: f64 = 0.05;
 /// The lowest goal, in bytes a second. Evening out less than this is not worth a pause.

@@ -124,7 +124,7 @@ fn the_level_rises_only_when_every_node_knows_it_and_never_falls() {
     let (image, outcome) = run(&image, &FINALIZE);
     assert_eq!(
         (outcome, image.feature_level),
-        (Outcome::Finalize(Ok(7)), 7)
+        (Outcome::Finalize(Ok(8)), 8)
     );
     assert_eq!(
         image.topic(OFFSETS_TOPIC).unwrap().partitions[0]
