@@ -175,22 +175,23 @@ impl Model {
         partition.history.show(epoch, shown, binding_start)
     }
 
-    /// A single replica keeps committing while it is promoted. If an append is in progress, the
-    /// promoted epoch begins after it, and until then the previous leadership continues.
+    /// A single replica keeps committing while it gets a new epoch: when it is promoted, or is
+    /// tiered and has moved to another shard. If an append is in progress, the epoch begins after it,
+    /// and until then the previous leadership continues.
     fn begun_epoch(&self, id: PartitionId, log: &PartitionLog, epoch: LeaderEpoch) -> LeaderEpoch {
         let (partition, noted) = (
             &self.partitions.0[&id],
             log.with_epochs(|it| Some(it.last()?.0)),
         );
         let has_begun = |it: &LeaderEpoch| partition.history.leaderships.contains_key(it);
-        let promoted = || {
-            self.metadata
-                .newest()?
-                .topic_by_id(id.0)?
-                .mirror_epochs()?
-                .promoted
+        let is_raised = || {
+            let image = self.metadata.newest()?;
+            let (topic, state) = image.partition(id.0, id.1)?;
+            let has_moved =
+                topic.config.remote_storage_enable && state.placement.moved_slot.is_some();
+            Some(has_moved || topic.mirror_epochs()?.promoted == Some(epoch))
         };
-        match partition.was_alone && !has_begun(&epoch) && promoted() == Some(epoch) {
+        match partition.was_alone && !has_begun(&epoch) && is_raised() == Some(true) {
             true => noted.filter(has_begun).unwrap_or(epoch),
             false => epoch,
         }
