@@ -249,9 +249,14 @@ impl LastTime {
     #[inline]
     fn note(&self, now: Instant) {
         if self.age(now) >= REPORT_INTERVAL {
-            self.0.reserve(WINDOW, Duration::ZERO, now);
-            self.0.limit_debt(WINDOW, now);
+            self.lower_age(WINDOW, now);
         }
+    }
+
+    #[inline]
+    fn lower_age(&self, by: Duration, now: Instant) {
+        self.0.reserve(by, Duration::ZERO, now);
+        self.0.limit_debt(WINDOW, now);
     }
 }
 

@@ -48,6 +48,8 @@ const MAX_BACKPRESSURE: Duration = Duration::from_secs(1);
 const MIN_SEEK: Duration = Duration::from_millis(4);
 /// Commits may leave such a device no gap, so paced work waits no longer for one.
 const MAX_GAP_WAIT: Duration = WINDOW;
+/// Work that has found no gap takes one operation in this many.
+const OVERDUE_SEEKS: u32 = 3;
 /// The limit while other work takes the gaps. Waiters have no queue, so one could lose every time.
 const MAX_CONTENDED_GAP_WAIT: Duration = Duration::from_secs(3);
 
@@ -326,6 +328,10 @@ impl ShardDisk {
             // A gap that other work has taken shows that commits leave some.
             let is_overdue = waited.min(turns.last_gap.age(now())) >= MAX_GAP_WAIT
                 || waited >= MAX_CONTENDED_GAP_WAIT;
+            if let Some(seek) = self.seek_time().filter(|_| is_overdue) {
+                // Otherwise all waiters would be overdue together, and one commit would follow all.
+                (turns.last_gap).lower_age(seek * OVERDUE_SEEKS * operations, now());
+            }
             if busy.is_zero() || is_overdue || is_urgent() {
                 return self.reserve_seeks(operations, now());
             }
