@@ -635,9 +635,13 @@ impl GroupCommitter {
         let _in_flight = is_gathered.then(|| disk.scheduler().gathered_commits().begin_fsync());
         disk.reserve_seeks(files.further_journals() as u32, now());
         let sync = async {
+            // Each segment has metadata to write, and so has a new one's directory.
+            let segments = files.segments().iter();
+            let operations = segments
+                .map(|it| 1 + u64::from(it.has_unsynced_name()))
+                .sum();
             let synced = files.sync(storage, is_gathered).await;
-            // Each segment had metadata to write.
-            disk.count(files.segments().len() as u64, 0);
+            disk.count(operations, 0);
             synced
         };
         disk.run(IoKind::Fsync, bytes, sync).await
