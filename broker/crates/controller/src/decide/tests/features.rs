@@ -133,7 +133,7 @@ fn the_level_rises_only_when_every_node_knows_it_and_never_falls() {
         1
     );
     assert_eq!(run(&image, &FINALIZE).0, image);
-    for (level, summary) in [(1, "cannot go back"), (8, "there is no feature level 8")] {
+    for (level, summary) in [(1, "cannot go back"), (9, "there is no feature level 9")] {
         let (level, validate_only) = (Some(level), false);
         assert!(
             rejection_of(
