@@ -69,7 +69,7 @@ impl LinkError {
 }
 
 /// An incoming request, not yet decoded.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Request {
     pub kind: u16,
     pub(super) body: Bytes,
@@ -93,6 +93,11 @@ impl Request {
             Ok(call) => Reply::encoded(encode(&handler(call).await)),
             Err(why) => Reply::unreadable(kind, why),
         }
+    }
+
+    /// Decodes those of the request's fields that `T` has.
+    pub fn peek<T: DeserializeOwned>(&self) -> Option<T> {
+        decode(&self.body).ok()
     }
 
     /// Responds with BROKER_NOT_AVAILABLE.

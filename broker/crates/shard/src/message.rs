@@ -53,6 +53,11 @@ pub enum ShardMessage {
         DescribeProducers,
         ForwardedPart<TopicPartition, Vec<ProducerDescription>>,
     ),
+    /// Another broker's call about one of the receiver's replicas.
+    ReplicaCall(
+        corelog_peer::Request,
+        remote::ReplySender<corelog_peer::Reply>,
+    ),
     /// A command for a group that the receiver coordinates.
     Group {
         partition: TopicPartition,

@@ -18,11 +18,13 @@ use corelog_replica::replication::{
 use corelog_runtime::spawn;
 use corelog_runtime::tls::TlsContext;
 use corelog_types::TopicPartition;
+use serde::Deserialize;
 
 use super::backfill::{CompareOffsets, backfill_logs};
 use super::batch_repair::{ReadBatches, repair_batches};
 use super::isr_changes::propose_changes;
 use super::log_reports::report_logs;
+use super::message::ShardMessage;
 use super::produce_forwarding::ForwardProduces;
 use super::replica_repair::repair_replicas;
 use super::state::ShardState;
@@ -132,20 +134,46 @@ impl Shard {
     }
 }
 
-async fn handle_call(router: Router, request: Request) -> Reply {
+/// The caller finds the shard in its metadata, which differs from this broker's until both have seen
+/// a move and the replica has made it.
+async fn route_replica_call(router: Router, request: Request) -> Reply {
+    #[derive(Deserialize)]
+    struct ReplicaCall {
+        partition: TopicPartition,
+    }
+    let call = request.peek::<ReplicaCall>();
+    let Some(owner) = call.and_then(|it| router.shard.other_owner_of_moved(it.partition)) else {
+        return answer_replica_call(&router.shard, request).await;
+    };
+    let forwarder = router.shard.mesh.forwarders().query(owner);
+    forwarder.wait_for_capacity().await;
+    let message = |reply| ShardMessage::ReplicaCall(request.clone(), reply);
+    let reply = router.forward(forwarder, message).await;
+    reply.unwrap_or_else(|| request.not_ready("this broker is stopping"))
+}
+
+pub(super) async fn answer_replica_call(shard: &Rc<ShardState>, request: Request) -> Reply {
     match request.kind {
         ReadBatches::KIND => {
-            let handler = async |call: ReadBatches| router.shard.read_batches(call).await;
-            // Boxed, so that it does not enlarge the future of every call.
-            Box::pin(request.answer(handler)).await
+            let handler = async |call: ReadBatches| shard.read_batches(call).await;
+            request.answer(handler).await
         }
         CompareOffsets::KIND => {
-            let handler = async |call: CompareOffsets| router.shard.compare_offsets(call).await;
-            Box::pin(request.answer(handler)).await
+            let handler = async |call: CompareOffsets| shard.compare_offsets(call).await;
+            request.answer(handler).await
         }
-        ReadHistory::KIND => {
-            let handler = async |call: ReadHistory| router.shard.read_history(&call);
-            Box::pin(request.answer(handler)).await
+        _ => {
+            let handler = async |call: ReadHistory| shard.read_history(&call);
+            request.answer(handler).await
+        }
+    }
+}
+
+async fn handle_call(router: Router, request: Request) -> Reply {
+    match request.kind {
+        ReadBatches::KIND | CompareOffsets::KIND | ReadHistory::KIND => {
+            // Boxed, so that it does not enlarge the future of every call.
+            Box::pin(route_replica_call(router, request)).await
         }
         ForwardProduces::KIND => {
             let handler = async |call: ForwardProduces| router.shard.append_forwarded(call).await;

@@ -10,6 +10,7 @@ use corelog_types::{ApiError, TopicPartition};
 
 use super::message::{ShardMessage, StopPhase, StopReply};
 use super::partition_requests::serve_part;
+use super::peers::answer_replica_call;
 use super::produce_routing::{APPENDED_AT_ONCE, serve_produce};
 use super::replicas::PartitionSlot;
 use super::started_task::spawn_started;
@@ -101,6 +102,11 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
             ShardMessage::ReplicaLogs { topics, reply } => {
                 let shard = Rc::clone(&shard);
                 spawn(async move { drop(reply.send(shard.replica_logs(&topics).await)) }).detach();
+            }
+            ShardMessage::ReplicaCall(request, reply) => {
+                let shard = Rc::clone(&shard);
+                spawn(async move { drop(reply.send(answer_replica_call(&shard, request).await)) })
+                    .detach();
             }
             ShardMessage::ReportLoad { reply } => {
                 let shard = Rc::clone(&shard);

@@ -41,6 +41,9 @@ struct LinkAssignment {
     epoch: LeaderEpoch,
     /// The leader's shard by the metadata, if the session is with another.
     next_shard: Option<ShardId>,
+    /// `next_shard` has named the session's shard. It is not tried again before the metadata changes,
+    /// because a change of link has no backoff.
+    is_redirected: bool,
 }
 
 impl FollowerLinks {
@@ -67,6 +70,7 @@ impl FollowerLinks {
             && Rc::ptr_eq(&known.partition, partition)
         {
             known.next_shard = Some(leader.shard).filter(|it| *it != known.route.1);
+            known.is_redirected = false;
             if known.next_shard.is_none() || self.links.borrow()[&known.route].0.is_agreed(id) {
                 return;
             }
@@ -77,6 +81,7 @@ impl FollowerLinks {
             route: (leader.broker, leader.shard, Priority::InSync),
             epoch,
             next_shard: None,
+            is_redirected: false,
         };
         self.put(id, assignment);
     }
@@ -98,6 +103,7 @@ impl FollowerLinks {
         if let Some(mut assignment) = self.take(id) {
             let by_metadata = assignment.next_shard.unwrap_or(assignment.route.1);
             assignment.next_shard = Some(by_metadata).filter(|it| *it != shard);
+            assignment.is_redirected = assignment.next_shard.is_some();
             assignment.route.1 = shard;
             self.put(id, assignment);
         }
@@ -112,7 +118,9 @@ impl FollowerLinks {
 
     /// Called for a partition without a session. Moves it to its leader's next shard, if there is one.
     pub(super) fn follow_moved_leader(self: &Rc<Self>, id: TopicPartition) {
-        let next = (self.assignments.borrow().get(&id)).and_then(|it| it.next_shard);
+        let next = (self.assignments.borrow().get(&id))
+            .filter(|it| !it.is_redirected)
+            .and_then(|it| it.next_shard);
         if let Some(shard) = next {
             self.change_shard(id, shard);
         }

@@ -5,10 +5,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_objects::Call;
-use corelog_protocol::{Acks, PartitionIndex, TransactionOutcome};
+use corelog_protocol::{Acks, PartitionIndex, ShardId, TransactionOutcome};
 use corelog_remote::ObjectName;
 use corelog_replica::partition::canary::{Canary, plant};
 use corelog_runtime::spawn;
+use corelog_runtime::testing::seeds;
 
 use super::super::clients::client::{Client, Target, UNLIMITED_TRIES};
 use super::super::clients::producer::{self, Batch};
@@ -16,6 +17,7 @@ use super::super::clients::{admin, moves, reader, tiered, transactions};
 use super::super::cluster::Cluster;
 use super::super::model::PartitionId;
 use super::super::plan::{Plan, id_of, node_of};
+use super::super::progress::LastingFault;
 use super::super::random::pause;
 use super::super::runner::{self, RunReport};
 use super::super::scenarios::within;
@@ -77,6 +79,46 @@ fn tiered_topics_whose_merges_forget_aborts_are_caught() {
         CANARY_SEEDS,
         &run,
     );
+}
+
+#[test]
+fn a_new_replica_gets_the_history_from_a_leader_that_cannot_move_to_its_shard() {
+    let plan = || {
+        let mut plan = Plan::combined_nodes();
+        plan.shard_counts = &[2];
+        plan
+    };
+    for seed in seeds(2) {
+        let report = runner::simulate(seed, plan, |cluster| {
+            add_store(cluster);
+            Box::pin(runner::run_and_verify(cluster, |it| {
+                Box::pin(within(it, "the script", add_replica_during_move(it)))
+            }))
+        });
+        report.unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
+    }
+}
+
+/// The leader's full disk keeps its replica on the old shard, while the metadata names the new one.
+async fn add_replica_during_move(cluster: &Rc<Cluster>) {
+    let client = &mut Client::new(cluster);
+    let topics = vec![tiered::topic("lasting", 1, 1, &[])];
+    admin::create(client, UNLIMITED_TRIES, topics).await;
+    let image = cluster.model().metadata.newest().unwrap();
+    let id = (image.topic("lasting").unwrap().id, PartitionIndex::ZERO);
+    abort(cluster, client, id, &[6_000; 7]).await;
+    until_all_is_remote(cluster, id).await;
+    producer::produce(client, id, None, None).await;
+
+    let leader = node_of(cluster.state(id).unwrap().leader.unwrap());
+    LastingFault::FullDisk.begin(cluster, leader);
+    let other = ShardId::new(1 - image.shard_of(id.0, id.1, 2).get());
+    moves::move_to_shard(client, id, other).await;
+    let next = (leader + 1) % cluster.plan.nodes;
+    while !(cluster.state(id).unwrap().in_sync_replicas).contains(&id_of(next)) {
+        moves::reassign(client, id, Some(vec![leader, next])).await;
+        pause(200..300).await;
+    }
 }
 
 async fn abort_in_small_objects(cluster: &Rc<Cluster>) {
