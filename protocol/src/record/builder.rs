@@ -11,6 +11,7 @@ use super::header::{
     Attributes, BATCH_HEADER_BYTES, BATCH_MAGIC, BATCH_PREFIX_BYTES, BatchHeader, CRC_COVERS_FROM,
 };
 use super::records::Header;
+use super::usual_record::UsualRecord;
 use super::varint::{VarintBuffer, put_varint, varint_length, varlong_length};
 use crate::{Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
@@ -19,8 +20,8 @@ use crate::{Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
 pub const MAX_BATCH_BYTES: usize = 1024 * 1024 * 1024;
 
 /// Update the CRC after this many bytes, while they are still in the CPU cache. In a large batch
-/// they would be evicted before `finish`.
-const CHECKSUM_STRIDE: usize = 16 * 1024;
+/// they would be evicted before `finish`. `crc32c` is fastest for 24 KiB at an aligned address.
+const CHECKSUM_STRIDE: usize = 24 * 1024 + 7;
 
 /// Why a record cannot be appended to a batch. The batch is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -123,8 +124,34 @@ impl BatchBuilder {
     ///
     /// # Errors
     /// Any [`AppendError`]; the batch is then unchanged.
-    #[inline]
+    #[inline(always)]
     pub fn append_if(
+        &mut self,
+        timestamp: Timestamp,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        headers: &[Header<'_>],
+        fits: impl FnOnce(usize) -> bool,
+    ) -> Result<Option<i32>, AppendError> {
+        let usual = value.filter(|_| headers.is_empty() && self.count > 0);
+        let usual = usual.and_then(|value| {
+            let delta = timestamp.get().checked_sub(self.base_timestamp.get())?;
+            UsualRecord::new(delta, self.count, key, value)
+        });
+        let room = self.buffer.capacity().min(MAX_BATCH_BYTES);
+        let Some(record) = usual.filter(|it| self.buffer.len() + it.room() <= room) else {
+            return self.append_any_if(timestamp, key, value, headers, fits);
+        };
+        if !fits(self.buffer.len() + record.size()) {
+            return Ok(None);
+        }
+        self.max_timestamp = self.max_timestamp.max(timestamp);
+        record.put(&mut self.buffer);
+        Ok(Some(self.count_record()))
+    }
+
+    #[inline(never)]
+    pub(super) fn append_any_if(
         &mut self,
         timestamp: Timestamp,
         key: Option<&[u8]>,
@@ -154,7 +181,6 @@ impl BatchBuilder {
             self.max_timestamp = self.max_timestamp.max(timestamp);
             self.buffer.reserve(size - self.buffer.len());
         }
-        self.count += 1;
 
         let out = &mut self.buffer;
         // Write the varints before the key, and before the value, in one piece each. All lengths
@@ -180,19 +206,27 @@ impl BatchBuilder {
         } else {
             put_headers(out, headers);
         }
-        if self.buffer.len() - self.checksummed >= CHECKSUM_STRIDE {
-            self.update_crc();
-        }
-        Ok(Some(offset_delta))
+        Ok(Some(self.count_record()))
     }
 
-    /// Compressed batches are checksummed after compression.
-    fn update_crc(&mut self) {
-        if self.compressor.codec() == Compression::None {
-            let waiting = &self.buffer[self.checksummed..];
-            self.records_crc = crc32c::crc32c_append(self.records_crc, waiting);
-            self.checksummed = self.buffer.len();
+    /// Returns the offset delta of the record that was just written.
+    #[inline(always)]
+    fn count_record(&mut self) -> i32 {
+        // Compressed batches are checksummed after compression.
+        if self.buffer.len() - self.checksummed >= CHECKSUM_STRIDE
+            && self.compressor.codec() == Compression::None
+        {
+            self.update_crc();
         }
+        self.count += 1;
+        self.count - 1
+    }
+
+    #[cold]
+    fn update_crc(&mut self) {
+        let waiting = &self.buffer[self.checksummed..];
+        self.records_crc = crc32c::crc32c_append(self.records_crc, waiting);
+        self.checksummed = self.buffer.len();
     }
 
     /// Records appended so far.

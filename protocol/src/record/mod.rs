@@ -11,6 +11,9 @@ pub mod checksum;
 mod compression;
 mod control;
 mod decoded;
+#[cfg(test)]
+mod fast_path_tests;
+mod fields;
 mod filter;
 mod header;
 mod lz4_frame;
@@ -20,6 +23,7 @@ mod records;
 #[doc(hidden)]
 pub mod scan;
 mod split;
+mod usual_record;
 pub(crate) mod varint;
 mod view;
 

@@ -2,6 +2,7 @@
 //!
 //! Every length is checked against the bytes at hand; nothing is allocated.
 
+use super::fields::Fields;
 use super::varint::{VarintError, take_varint, take_varlong};
 use super::view::{BatchView, SMALLEST_RECORD_BYTES};
 use crate::{Offset, Timestamp, TimestampType};
@@ -38,8 +39,9 @@ pub struct Headers<'a> {
 }
 
 impl<'a> Headers<'a> {
-    /// Walks over `count` headers, which must fill `bytes` exactly.
-    fn read(bytes: &'a [u8], count: i32) -> Result<Self, RecordProblem> {
+    /// Walks over the number of headers and the headers, which must fill `bytes` exactly.
+    fn read_counted(mut bytes: &'a [u8]) -> Result<Self, RecordProblem> {
+        let count = take_varint(&mut bytes)?;
         let remaining =
             u32::try_from(count).map_err(|_| RecordProblem::Length { length: count })?;
         let mut rest = bytes;
@@ -58,7 +60,8 @@ impl<'a> Headers<'a> {
         self.bytes
     }
 
-    /// Headers whose bytes were read by [`Headers::read`] before.
+    /// Headers whose bytes were read by [`Headers::read_counted`] before.
+    #[inline]
     pub(super) fn trusted(bytes: &'a [u8], remaining: u32) -> Self {
         Self { bytes, remaining }
     }
@@ -235,6 +238,13 @@ pub(super) fn check_body(
         has_key: take_nullable(&mut body)?.is_some(),
     };
     take_nullable(&mut body)?;
+    check_headers(body, utf8_header_keys)?;
+    Ok(fields)
+}
+
+/// Checks that the number of headers and the headers exactly fill `body`.
+#[inline]
+pub(super) fn check_headers(mut body: &[u8], utf8_header_keys: bool) -> Result<(), RecordProblem> {
     let headers = take_varint(&mut body)?;
     if headers < 0 {
         return Err(RecordProblem::Length { length: headers });
@@ -248,7 +258,7 @@ pub(super) fn check_body(
         take_nullable(&mut body)?;
     }
     match body.len() {
-        0 => Ok(fields),
+        0 => Ok(()),
         count => Err(RecordProblem::TrailingBytes { count }),
     }
 }
@@ -260,7 +270,6 @@ pub struct RecordIter<'a> {
     rest: &'a [u8],
     index: u32,
     least_delta: i64,
-    failed: bool,
 }
 
 /// A saved position from which to resume iterating over a batch's records.
@@ -289,7 +298,6 @@ impl<'a> RecordIter<'a> {
             rest: &records[records.len() - place.bytes_left..],
             index: place.index,
             least_delta: place.least_delta,
-            failed: false,
         }
     }
 
@@ -299,13 +307,59 @@ impl<'a> RecordIter<'a> {
             rest: records,
             index: 0,
             least_delta: 0,
-            failed: false,
         }
     }
 
     /// The bytes that were not read yet.
     pub(super) fn bytes_left(&self) -> usize {
         self.rest.len()
+    }
+
+    /// The next record, if it has the usual shape and is valid.
+    #[inline(always)]
+    fn read_usual(&mut self) -> Option<Record<'a>> {
+        let fields = Fields::split(self.rest).filter(|_| self.index < self.info.count)?;
+        let headers = match fields.headers {
+            None => Headers::trusted(&fields.rest[..0], 0),
+            Some(counted) => Headers::read_counted(counted).ok()?,
+        };
+        let delta = fields.offset_delta.cast_signed();
+        if delta < self.least_delta || delta > self.info.last_offset_delta.into() {
+            return None;
+        }
+        let timestamp = self.info.timestamp(fields.timestamp_delta()).ok()?;
+        (self.rest, self.least_delta) = (fields.rest, delta + 1);
+        self.index += 1;
+        Some(Record {
+            offset: Offset::new(self.info.base_offset.get() + delta),
+            timestamp,
+            key: fields.key,
+            value: Some(fields.value),
+            headers,
+        })
+    }
+
+    /// Takes and returns the iterator by value, so that the caller can keep it in registers.
+    #[cold]
+    #[inline(never)]
+    pub(super) fn read_unusual(mut self) -> (Self, Option<Result<Record<'a>, RecordError>>) {
+        let result = if self.index < self.info.count {
+            self.read()
+        } else if self.rest.is_empty() {
+            return (self, None);
+        } else {
+            Err(RecordProblem::TrailingBytes {
+                count: self.rest.len(),
+            })
+        };
+        let index = self.index;
+        match result {
+            Ok(_) => self.index += 1,
+            // The iteration ends.
+            Err(_) => (self.rest, self.index) = (&[], self.info.count),
+        }
+        let result = result.map_err(|problem| RecordError { index, problem });
+        (self, Some(result))
     }
 
     fn read(&mut self) -> Result<Record<'a>, RecordProblem> {
@@ -316,8 +370,7 @@ impl<'a> RecordIter<'a> {
         let delta = take_varint(&mut body)?;
         let key = take_nullable(&mut body)?;
         let value = take_nullable(&mut body)?;
-        let header_count = take_varint(&mut body)?;
-        let headers = Headers::read(body, header_count)?;
+        let headers = Headers::read_counted(body)?;
 
         self.info.check_delta(delta, &mut self.least_delta)?;
         let timestamp = self.info.timestamp(timestamp_delta)?;
@@ -335,24 +388,14 @@ impl<'a> RecordIter<'a> {
 impl<'a> Iterator for RecordIter<'a> {
     type Item = Result<Record<'a>, RecordError>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
-        if self.failed {
-            return None;
+        if let Some(record) = self.read_usual() {
+            return Some(Ok(record));
         }
-        let result = if self.index < self.info.count {
-            self.read()
-        } else if self.rest.is_empty() {
-            return None;
-        } else {
-            Err(RecordProblem::TrailingBytes {
-                count: self.rest.len(),
-            })
-        };
-        self.failed = result.is_err();
-        let index = self.index;
-        self.index += u32::from(result.is_ok());
-        Some(result.map_err(|problem| RecordError { index, problem }))
+        let next;
+        (*self, next) = self.clone().read_unusual();
+        next
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {

@@ -76,6 +76,12 @@ impl<'a> BatchView<'a> {
     #[inline]
     pub fn validate(&self) -> Result<(), BatchError> {
         self.verify_crc()?;
+        self.validate_header()
+    }
+
+    /// Like [`BatchView::validate`], without the CRC.
+    #[inline]
+    pub(super) fn validate_header(&self) -> Result<(), BatchError> {
         let count = self.header.records_count.get();
         if count == 0 {
             return Err(BatchError::Empty);

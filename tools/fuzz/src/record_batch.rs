@@ -4,7 +4,7 @@
 use std::io::{self, Read};
 
 use corelog_protocol::record::scan::{
-    CompressedScan, DecoderMemory, ScanRules, ScannedRecord, scan_uncompressed,
+    CompressedScan, DecoderMemory, ScanRules, ScannedRecord, scan_uncompressed, summarize,
 };
 use corelog_protocol::record::{
     BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES, BatchBuilder, BatchView, CRC_COVERS_FROM, EndMarker,
@@ -40,6 +40,11 @@ pub fn check(input: &[u8]) {
     let (scanned, records) = (scan(&batch, options % 2 == 1), read(&batch));
     if batch.compression() == Some(Compression::None) {
         assert_eq!(scanned, records);
+        let summary = summarize(&batch, true, crc32c::crc32c_append);
+        assert_eq!(
+            summary.map(|it| (it.min_timestamp, it.max_timestamp, it.all_have_keys)),
+            batch.validate().ok().and(scanned.as_ref()).map(summary_of)
+        );
         let blocks = in_lz4_blocks(&batch, usize::from(options) + 1);
         assert_eq!(scan(&view(&blocks), true), records);
         if let Some(records) = records {
@@ -68,6 +73,12 @@ fn scan(batch: &BatchView<'_>, strict_framing: bool) -> Option<Records> {
         while scan.step(&mut visit).ok()?.is_some() {}
     }
     Some(records)
+}
+
+fn summary_of(records: &Records) -> (Timestamp, Timestamp, bool) {
+    let times = || records.iter().map(|it| it.1);
+    let (min, max) = times().min().zip(times().max()).expect("it is not empty");
+    (min, max, records.iter().all(|it| it.2))
 }
 
 fn read(batch: &BatchView<'_>) -> Option<Records> {
@@ -137,7 +148,22 @@ pub fn seeds(fixtures: &[Fixture]) -> Vec<Vec<u8>> {
         .filter(|it| it.len() < 1024);
     small
         .chain(Compression::ALL.iter().copied().map(with_every_field))
+        .chain([with_every_width()])
         .collect()
+}
+
+/// Records that the fast path reads, with numbers of one to three bytes.
+fn with_every_width() -> Vec<u8> {
+    let mut builder = BatchBuilder::new(Compression::None, 1024);
+    for (millis, bytes) in [(9_000, 0), (9_001, 3), (8_900, 70), (0, 2), (9_000, 16)] {
+        let value = vec![b'v'; bytes];
+        for key in [None, Some(&value[..])] {
+            builder
+                .append(Timestamp::new(millis), key, Some(&value), &[])
+                .expect("it is small");
+        }
+    }
+    builder.finish(None).to_vec()
 }
 
 fn with_every_field(codec: Compression) -> Vec<u8> {

@@ -8,6 +8,7 @@ mod gzip;
 mod lz4;
 mod parser;
 mod partial_record;
+mod summary;
 #[cfg(test)]
 mod tests;
 mod zstd_frame;
@@ -19,6 +20,7 @@ use crate::Timestamp;
 use decoder::Decoder;
 pub use decoder::DecoderMemory;
 use parser::Parser;
+pub use summary::{RecordsSummary, summarize};
 
 /// The most decompressed bytes that one step parses. They stay in the CPU's cache.
 const STEP_BYTES: usize = 128 << 10;

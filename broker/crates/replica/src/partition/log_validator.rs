@@ -133,6 +133,9 @@ impl LogValidator {
     ) -> Result<bool, ApiError> {
         // Check the size first: the CRC of an oversized batch is expensive.
         self.check_size(batch.size_in_bytes())?;
+        if let Some(needs_correction) = self.check_usual(batch, now) {
+            return Ok(needs_correction);
+        }
         match batch.validate() {
             // `validate` checks the producer fields last, so everything else has passed.
             Err(BatchError::Producer { sequence: -1, .. })

@@ -2,9 +2,12 @@
 //! Kafka does. Retention and timestamp lookups rely on that field.
 
 use corelog_log::ShardLog;
-use corelog_protocol::record::scan::{ScanError, ScanRules, ScannedRecord, scan_uncompressed};
+use corelog_protocol::record::scan::{
+    ScanError, ScanRules, ScannedRecord, scan_uncompressed, summarize,
+};
 use corelog_protocol::record::{BatchView, patch_max_timestamp, split_batches};
 use corelog_protocol::{Compression, ErrorCode, Timestamp, TimestampType};
+use corelog_runtime::crc32c_append;
 use corelog_types::{ApiError, RecordRejection};
 
 use super::log_validator::{AppendOrigin, LogValidator, reject_batch};
@@ -17,7 +20,6 @@ const MAX_RECORD_ERRORS: usize = 100;
 struct RecordValidator<'a> {
     rules: &'a LogValidator,
     now: Timestamp,
-    /// Timestamps within these bounds are valid.
     earliest: Timestamp,
     latest: Timestamp,
     /// Never below -1: as in Kafka, times before 1970 do not count.
@@ -27,6 +29,38 @@ struct RecordValidator<'a> {
 }
 
 impl LogValidator {
+    /// Checks an uncompressed batch in one pass, including its CRC, and returns whether its max
+    /// timestamp is wrong. `None` leaves the batch to the checks that can name an error.
+    #[inline]
+    pub(super) fn check_usual(&self, batch: &BatchView<'_>, now: Timestamp) -> Option<bool> {
+        let records = summarize(batch, self.compacted, crc32c_append)?;
+        let (earliest, latest) = self.timestamp_bounds(now);
+        // Records without a timestamp are always valid.
+        let is_valid = (records.min_timestamp >= earliest && records.max_timestamp <= latest
+            || (records.min_timestamp, records.max_timestamp)
+                == (Timestamp::NONE, Timestamp::NONE))
+            && (records.all_have_keys || !self.compacted);
+        is_valid.then(|| self.is_wrong_max(batch, records.max_timestamp.max(Timestamp::NONE)))
+    }
+
+    /// Timestamps within these bounds are valid.
+    #[inline]
+    fn timestamp_bounds(&self, now: Timestamp) -> (Timestamp, Timestamp) {
+        let (before, after) = match self.timestamp_type {
+            TimestampType::CreateTime => {
+                (self.timestamp_before_max_ms, self.timestamp_after_max_ms)
+            }
+            TimestampType::LogAppendTime => (i64::MAX, i64::MAX),
+        };
+        (now.saturating_add(-before), now.saturating_add(after))
+    }
+
+    /// With `LogAppendTime`, the append overwrites the field anyway.
+    #[inline]
+    fn is_wrong_max(&self, batch: &BatchView<'_>, max_timestamp: Timestamp) -> bool {
+        self.timestamp_type == TimestampType::CreateTime && batch.max_timestamp() != max_timestamp
+    }
+
     /// Returns the right max timestamp if the batch has a wrong one.
     pub(super) fn check_uncompressed(
         &self,
@@ -113,17 +147,12 @@ impl LogValidator {
 
 impl<'a> RecordValidator<'a> {
     fn new(rules: &'a LogValidator, now: Timestamp) -> Self {
-        let (before, after) = match rules.timestamp_type {
-            TimestampType::CreateTime => {
-                (rules.timestamp_before_max_ms, rules.timestamp_after_max_ms)
-            }
-            TimestampType::LogAppendTime => (i64::MAX, i64::MAX),
-        };
+        let (earliest, latest) = rules.timestamp_bounds(now);
         Self {
             rules,
             now,
-            earliest: now.saturating_add(-before),
-            latest: now.saturating_add(after),
+            earliest,
+            latest,
             max_timestamp: Timestamp::NONE,
             rejected: Vec::new(),
             code: ErrorCode::InvalidRecord,
@@ -160,9 +189,7 @@ impl<'a> RecordValidator<'a> {
         if !self.rejected.is_empty() {
             return Err(ApiError::of_records(self.code, self.rejected));
         }
-        // With `LogAppendTime`, the append overwrites the field anyway.
-        let is_wrong = self.rules.timestamp_type == TimestampType::CreateTime
-            && batch.max_timestamp() != self.max_timestamp;
+        let is_wrong = self.rules.is_wrong_max(batch, self.max_timestamp);
         Ok(is_wrong.then_some(self.max_timestamp))
     }
 }
