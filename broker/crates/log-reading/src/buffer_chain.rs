@@ -4,8 +4,10 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::rc::Rc;
 
+use corelog_log_core::partition::PartitionLog;
 use corelog_log_core::reading::{BatchPrefix, PEEK_BYTES};
 use corelog_log_core::segments::SegmentRange;
+use corelog_protocol::Offset;
 use corelog_runtime::ReadBuffer;
 
 /// Contiguous file bytes in a series of read buffers.
@@ -39,6 +41,11 @@ impl BufferChain {
     pub(crate) fn mark_verified(&self, bytes: Range<u64>) {
         self.sources_of(bytes)
             .for_each(|(part, range)| range.mark_verified(part));
+    }
+
+    pub(crate) fn mark_consumed(&self, bytes: Range<u64>, log: &PartitionLog, end: Offset) {
+        self.sources_of(bytes)
+            .for_each(|(part, range)| log.mark_consumed(range, part, end));
     }
 
     fn sources_of(&self, bytes: Range<u64>) -> impl Iterator<Item = (Range<u64>, &SegmentRange)> {
@@ -87,7 +94,7 @@ impl BufferChain {
         let mut crc = 0;
         for buffer in &self.buffers {
             if let Some(bytes) = buffer.get(start..end.min(buffer.len())) {
-                crc = crc32c::crc32c_append(crc, bytes);
+                crc = corelog_runtime::crc32c_append(crc, bytes);
             }
             if end <= buffer.len() {
                 break;

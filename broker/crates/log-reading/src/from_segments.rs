@@ -152,7 +152,11 @@ impl DiskRead<'_> {
             self.read_ahead(span, ahead, (bounds.from, 0), demand(bounds.max_bytes));
             return Ok(SegmentRead::Nothing);
         }
-        ahead.here.mark_verified(position..position + bytes as u64);
+        let taken = position..position + bytes as u64;
+        if self.purpose == ReadPurpose::Consumer {
+            (ahead.here).mark_consumed(taken.clone(), self.log, valid.next_offset);
+        }
+        ahead.here.mark_verified(taken);
         let pieces = ahead.here.split_to(bytes);
         self.log.read_sizes.note_batch(size);
         self.read_ahead(span, ahead, (valid.next_offset, bytes), demand(bytes));

@@ -83,7 +83,7 @@ impl SegmentSpan {
             true => Need::Consumer,
             false => Need::ReadAhead,
         };
-        let mut charge = memory.try_charge_range(missing, need, self.keeps_ranges);
+        let mut charge = memory.try_charge_range(missing, need, self.is_reread(wanted.start));
         if charge.is_none() && missing > 0 {
             // A reader that holds memory must not wait for more, or readers could deadlock.
             if !bounds.may_wait {
@@ -132,8 +132,13 @@ impl SegmentSpan {
         urgency: Urgency,
     ) -> Option<Rc<SegmentRange>> {
         let (memory, size) = (&resources.memory, memory_for(&bytes));
-        let charge = memory.try_charge_range(size, Need::NextReader, self.keeps_ranges)?;
+        let charge =
+            memory.try_charge_range(size, Need::NextReader, self.is_reread(bytes.start))?;
         Some(self.start_read(resources, bytes, Some(charge), urgency))
+    }
+
+    fn is_reread(&self, position: u64) -> bool {
+        self.keeps_ranges && self.ranges.was_evicted(position)
     }
 
     fn start_read(

@@ -456,7 +456,7 @@ impl ShardLog {
     pub fn cache_download(&self, bytes: usize, evict: Evict) -> Option<(Charge, RangeEntry)> {
         let memory = &self.resources().memory;
         let charge = memory.try_charge_range(bytes, Need::NextReader, true)?;
-        let entry = memory.cache.add_range(charge.bytes(), evict);
+        let entry = memory.cache.add_range(charge.bytes(), evict, None);
         Some((charge, entry))
     }
 

@@ -5,6 +5,7 @@
 //! would cost page faults and the CPU's own caches.
 
 use std::cell::RefMut;
+use std::ops::Range;
 
 use corelog_protocol::Offset;
 use corelog_runtime::now;
@@ -12,6 +13,7 @@ use corelog_runtime::now;
 use super::PartitionLog;
 use super::consumer_positions::{ConsumerPositions, NO_CONSUMER};
 use crate::resources::{CachedLog, Need, Needs};
+use crate::segments::{Consumed, SegmentRange};
 
 impl PartitionLog {
     /// Records that the consumer that was last at `from` will continue at `to`. The cache keeps what
@@ -28,13 +30,27 @@ impl PartitionLog {
     }
 
     /// Records that the consumer at `offset` has gone. The cache keeps what follows in case it comes
-    /// back, but does not extend the pool for that.
+    /// back, but does not extend the pool for its tail.
     #[doc(hidden)]
     pub fn remove_consumer(&self, offset: Offset) {
         let mut consumers = self.all_consumers();
         if consumers.connected.remove_one(offset) {
             consumers.former.add_one(offset);
         }
+    }
+
+    /// Notes that a consumer has taken these bytes of a range, in a read up to `end_offset`.
+    #[doc(hidden)]
+    pub fn mark_consumed(&self, range: &SegmentRange, bytes: Range<u64>, end_offset: Offset) {
+        // After a second consumer, more may follow. A lone one repeats reads that it could not send.
+        if range.was_consumed(bytes.start) && self.all_consumers().count() > 1 {
+            range.keep();
+        }
+        range.mark_consumed(Consumed {
+            log: self.this.clone(),
+            end_position: bytes.end,
+            end_offset,
+        });
     }
 
     /// Moves the consumer that read last to the others.
@@ -140,5 +156,15 @@ impl CachedLog for PartitionLog {
 
     fn evict_oldest(&self) {
         self.state_mut().tail_mut().evict_oldest();
+    }
+
+    /// One without a fetch session is a former consumer between its fetches.
+    fn has_consumer_below(&self, offset: Offset) -> bool {
+        let (mut consumers, now) = (self.all_consumers(), now());
+        let lowest = [
+            consumers.connected.lowest(now),
+            consumers.former.lowest(now),
+        ];
+        lowest.into_iter().flatten().any(|it| it < offset)
     }
 }

@@ -24,6 +24,13 @@ pub(super) struct ConsumerPositions {
     pub(super) former: Positions,
 }
 
+impl ConsumerPositions {
+    pub(super) fn count(&self) -> u64 {
+        let positions = self.connected.0.iter().chain(&self.former.0);
+        positions.map(|it| it.consumers).sum()
+    }
+}
+
 /// Sorted by offset. A partition's first consumer needs no allocation.
 #[derive(Default)]
 pub(super) struct Positions(SmallVec<[Position; 1]>);

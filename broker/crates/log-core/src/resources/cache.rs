@@ -2,10 +2,10 @@
 //! ranges that were read from segment files or the object store.
 //!
 //! The cache uses whatever the pool has free, and [makes room](Cache::make_room) for everybody else.
-//! Chunks and ranges leave by [`Need`], and within one need the oldest first. For the ranges that
-//! consumers read, and rather than evict a chunk that somebody will read, the cache extends the pool
-//! into the machine's spare memory. The extension covers cached bytes only, so appends wait at the
-//! same budget with or without it.
+//! Chunks and ranges leave by [`Need`], and within one need the oldest first. Rather than evict what
+//! somebody will read, the cache extends the pool into the machine's spare memory. A lone scan does
+//! not extend it, because fresh pages cost more than its reads. The extension covers cached bytes
+//! only, so appends wait at the same budget with or without it.
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
@@ -13,11 +13,12 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use corelog_protocol::Offset;
 use corelog_runtime::{BLOCK, BufferPool, Instant, now};
 use corelog_types::TopicPartition;
 
 use super::cache_extension::ExtensionLimit;
-use super::cached_ranges::{CachedRanges, Evict, RangeEntry};
+use super::cached_ranges::{CachedRanges, Evict, IsAwaited, RangeEntry};
 
 /// Eviction visits every cached log, so it frees this fraction of the budget more than was asked.
 const STEP_DIVISOR: usize = 32;
@@ -59,7 +60,8 @@ pub enum Need {
 #[derive(Clone, Copy)]
 pub(super) enum Scope {
     All(Need),
-    Chunks(Need),
+    /// Leaves the ranges that a reader wants, for which the pool can be extended.
+    Unwanted(Need),
 }
 
 /// The cursors from which a log's tail is still needed.
@@ -77,6 +79,8 @@ pub(crate) trait CachedLog {
     /// Who needs the oldest cached chunk, and its [age](CacheEntry::group).
     fn oldest(&self, needs: Needs) -> Option<(Need, u64)>;
     fn evict_oldest(&self);
+    /// Whether a consumer has yet to read a record below `offset`.
+    fn has_consumer_below(&self, offset: Offset) -> bool;
 }
 
 impl Cache {
@@ -100,9 +104,15 @@ impl Cache {
         self.logs.borrow_mut().remove(&id);
     }
 
-    /// Counts a range, for which `bytes` of the pool are charged.
-    pub fn add_range(&self, bytes: usize, evict: Evict) -> RangeEntry {
-        self.ranges.add(bytes, evict)
+    /// Counts a range, for which `bytes` of the pool are charged. Unless it `is_awaited`, it is
+    /// evicted before the pool is extended. With `None` it always counts as awaited.
+    pub fn add_range(
+        &self,
+        bytes: usize,
+        evict: Evict,
+        is_awaited: Option<IsAwaited>,
+    ) -> RangeEntry {
+        self.ranges.add(bytes, evict, is_awaited)
     }
 
     /// The part of [`Cache::bytes`] that belongs to tails.
@@ -138,16 +148,17 @@ impl Cache {
 
     /// Like [`Cache::make_room_up_to`], but a scan does not visit all logs for each of its reads.
     pub(super) fn make_room_for_range(&self, need: Need, bytes: usize) {
-        if self
-            .all_needed_at
-            .get()
-            .is_some_and(|at| at.elapsed() < VISIT_INTERVAL)
-        {
-            while bytes.next_multiple_of(BLOCK) + self.size.bookkeeping.get()
-                > self.pool.available()
+        let lacks_room = || {
+            bytes.next_multiple_of(BLOCK) + self.size.bookkeeping.get() > self.pool.available()
                 && self.bytes() >= self.pool.extension() + BLOCK
-                && self.ranges.first_need().is_some_and(|it| it <= need)
-            {
+        };
+        // The allocator gives the new range the pages of the one that it replaces.
+        while lacks_room() && self.ranges.is_mostly_scanned() && self.ranges.evict_unwanted() {}
+        if lacks_room()
+            && (self.all_needed_at.get()).is_some_and(|at| at.elapsed() < VISIT_INTERVAL)
+            && self.spare() < bytes
+        {
+            while lacks_room() && self.ranges.first_need().is_some_and(|it| it <= need) {
                 self.ranges.evict_one(u64::MAX);
             }
             if need < Need::Consumer {
@@ -164,15 +175,16 @@ impl Cache {
         if within_budget < BLOCK {
             return;
         }
-        let limit = self.extension_limit.get(pool.extension());
-        let spare = limit.saturating_sub(pool.extension());
+        let spare = self.spare();
         let (available, has_ranges) = (pool.available(), self.ranges.bytes.get() > 0);
         let mut missing = within_budget.min(bytes + step);
+        // Ranges that are kept belong in the extension, and must not take the budget from tails.
+        let is_for_ranges = || self.ranges.count_kept_bytes() > pool.extension();
         // While unwritten tails fill the budget, this runs after every write-out.
-        if spare < missing || self.size.added.get() >= step {
+        if spare < missing || (self.size.added.get() >= step && !is_for_ranges()) {
             let scope = match spare < missing {
                 true => Scope::All(Need::FormerConsumer),
-                false => Scope::Chunks(Need::FormerConsumer),
+                false => Scope::Unwanted(Need::FormerConsumer),
             };
             let evicted = self.evict(scope, bytes, bytes + step);
             missing = missing.saturating_sub(evicted);
@@ -191,6 +203,12 @@ impl Cache {
             self.extension_limit.note_growth();
         }
         pool.set_extension(self.bytes().min(pool.extension() + missing.min(spare)));
+    }
+
+    /// How much further the pool may be extended.
+    fn spare(&self) -> usize {
+        let extension = self.pool.extension();
+        (self.extension_limit.get(extension)).saturating_sub(extension)
     }
 
     /// Shrinks the extension to what is cached, after a log has evicted chunks by itself.
@@ -226,14 +244,14 @@ impl Cache {
             logs.push((log, needs));
             oldest.is_some()
         });
-        let (Scope::All(need) | Scope::Chunks(need)) = scope;
+        let (Scope::All(need) | Scope::Unwanted(need)) = scope;
         let (before, mut was_range) = (self.bytes(), false);
         while before - self.bytes() < bytes {
             let chunk = order.peek().map(|Reverse(((need, _), _))| *need);
-            let range = self
-                .ranges
-                .first_need()
-                .filter(|_| matches!(scope, Scope::All(_)));
+            let range = match scope {
+                Scope::All(_) => self.ranges.first_need(),
+                Scope::Unwanted(_) => self.ranges.has_unwanted().then_some(Need::Replay),
+            };
             let most = match was_range && before - self.bytes() >= least {
                 true => need.min(Need::NextReader),
                 false => need,
@@ -244,7 +262,10 @@ impl Cache {
             }
             was_range = next == range;
             if was_range {
-                self.ranges.evict_one(u64::MAX);
+                match scope {
+                    Scope::All(_) => self.ranges.evict_one(u64::MAX),
+                    Scope::Unwanted(_) => self.ranges.evict_unwanted(),
+                };
             } else if let Some(Reverse((_, index))) = order.pop() {
                 let (log, needs) = &logs[index];
                 log.evict_oldest();

@@ -14,7 +14,7 @@ const MEASURE_INTERVAL: Duration = Duration::from_millis(100);
 /// would fault the same pages in again and again.
 const SHRINK_INTERVAL: Duration = Duration::from_secs(5);
 /// While the pool is extended, a range that nobody has read during one such interval is evicted.
-const RANGE_EXPIRY_INTERVAL: Duration = Duration::from_secs(120);
+pub(crate) const RANGE_EXPIRY_INTERVAL: Duration = Duration::from_secs(120);
 
 /// Zero, unless it is [set](Self::set).
 #[derive(Default)]
@@ -88,8 +88,8 @@ impl Cache {
             if limit.has_grown.take() {
                 changed_at = now();
             } else if changed_at.elapsed() >= SHRINK_INTERVAL {
-                let ranges = || self.ranges.bytes.get();
-                self.shrink_to(ranges, Scope::Chunks(Need::FormerConsumer))
+                let ranges = || self.ranges.wanted_bytes();
+                self.shrink_to(ranges, Scope::Unwanted(Need::FormerConsumer))
                     .await;
                 changed_at = now();
             }

@@ -124,7 +124,7 @@ impl Memory {
     }
 
     /// Memory for a range that is about to be cached. It evicts nothing of a greater need than
-    /// `need`. A range that `is_kept` after its read takes spare memory first.
+    /// `need`. A range that `is_kept` for further reads takes spare memory first.
     pub fn try_charge_range(&self, bytes: usize, need: Need, is_kept: bool) -> Option<Charge> {
         if is_kept {
             self.cache.extend_for_range(bytes);

@@ -6,6 +6,7 @@
 mod base_offsets;
 mod batch_scan;
 pub mod checksums;
+mod evictions;
 mod first_crc;
 mod index;
 mod loaded_indexes;
@@ -24,6 +25,7 @@ pub use first_crc::FirstCrc;
 pub use index::{OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES};
 pub use loaded_indexes::IndexCache;
 pub use open_files::{FileGuard, OpenFiles};
+pub(crate) use ranges::Consumed;
 pub use ranges::{RangeClaim, RangeRead, SegmentRange, SegmentRanges};
 pub use removal::{DELETED_SUFFIX, SegmentDeleter};
 pub use segment::{

@@ -12,17 +12,20 @@ use std::ops::Range;
 use std::pin::pin;
 use std::rc::{Rc, Weak};
 
+use corelog_protocol::Offset;
 use corelog_runtime::{BufferPool, Charge, Event, ReadBuffer, Task, spawn_boxed};
 use futures_util::future::{LocalBoxFuture, select};
 
+use super::evictions::Evictions;
 use crate::ReadError;
-use crate::resources::{RangeEntry, Resources};
+use crate::resources::{CachedLog, IsAwaited, RangeEntry, Resources};
 
 #[derive(Default)]
 pub struct SegmentRanges {
     /// They do not overlap.
     by_end: RefCell<BTreeMap<u64, Rc<SegmentRange>>>,
     is_file_identified: Cell<bool>,
+    evictions: RefCell<Evictions>,
 }
 
 /// The disk read that fills a range.
@@ -42,6 +45,11 @@ impl SegmentRanges {
             Some((_, range)) if range.bytes.start <= position => Ok(Rc::clone(range)),
             next => Err(next.map_or(u64::MAX, |(_, range)| range.bytes.start)),
         }
+    }
+
+    /// Whether a consumer has read `position` from a range that has been evicted since.
+    pub fn was_evicted(&self, position: u64) -> bool {
+        self.evictions.borrow().contains(position)
     }
 
     /// These bytes, if all are cached and have passed a CRC check.
@@ -87,6 +95,7 @@ impl SegmentRanges {
             buffer: OnceCell::new(),
             error: Cell::default(),
             verified: Cell::default(),
+            consumed: RefCell::default(),
             claims: Cell::new(0),
             is_kept: Cell::new(false),
             entry: RefCell::default(),
@@ -94,9 +103,12 @@ impl SegmentRanges {
         if charged as u64 >= range.bytes.end - range.bytes.start {
             let this = Rc::downgrade(&range);
             let evict = Box::new(move || this.upgrade().iter().for_each(|it| it.evict()));
-            range
-                .entry
-                .replace(Some(resources.memory.cache.add_range(charged, evict)));
+            let this = Rc::downgrade(&range);
+            let is_awaited = (!self.was_evicted(range.bytes.start)).then(|| {
+                Box::new(move || this.upgrade().is_some_and(|it| it.is_awaited())) as IsAwaited
+            });
+            let entry = resources.memory.cache.add_range(charged, evict, is_awaited);
+            range.entry.replace(Some(entry));
             self.by_end
                 .borrow_mut()
                 .insert(range.bytes.end, Rc::clone(&range));
@@ -149,11 +161,19 @@ pub struct SegmentRange {
     error: Cell<Option<Box<ReadError>>>,
     /// The start and end of bytes that all belong to batches with the right CRC.
     verified: Cell<(u64, u64)>,
+    consumed: RefCell<Option<Consumed>>,
     claims: Cell<usize>,
     /// It stays cached after its last claim.
     is_kept: Cell<bool>,
     /// `Some` while its owner lists it.
     entry: RefCell<Option<RangeEntry>>,
+}
+
+/// The last read of a range by a consumer.
+pub(crate) struct Consumed {
+    pub(crate) log: Weak<dyn CachedLog>,
+    pub(crate) end_position: u64,
+    pub(crate) end_offset: Offset,
 }
 
 impl SegmentRange {
@@ -194,6 +214,29 @@ impl SegmentRange {
         );
     }
 
+    pub(crate) fn was_consumed(&self, position: u64) -> bool {
+        (self.consumed.borrow().as_ref()).is_some_and(|it| position < it.end_position)
+    }
+
+    /// Lets the cache extend the pool for it.
+    pub(crate) fn keep(&self) {
+        if let Some(entry) = &*self.entry.borrow() {
+            entry.keep();
+        }
+    }
+
+    pub(crate) fn mark_consumed(&self, consumed: Consumed) {
+        self.consumed.replace(Some(consumed));
+    }
+
+    /// Whether a consumer is behind the one that has read it.
+    fn is_awaited(&self) -> bool {
+        self.consumed.borrow().as_ref().is_some_and(|consumed| {
+            let log = consumed.log.upgrade();
+            log.is_some_and(|it| it.has_consumer_below(consumed.end_offset))
+        })
+    }
+
     /// Tells the cache that a reader is about to take it, and whether it is to `keep` it afterwards.
     pub fn claim(self: &Rc<Self>, keep: bool) -> RangeClaim {
         self.is_kept.update(|is_kept| is_kept || keep);
@@ -229,6 +272,10 @@ impl SegmentRange {
         if self.entry.take().is_some()
             && let Some(owner) = self.owner.upgrade()
         {
+            if let Some(consumed) = &*self.consumed.borrow() {
+                let bytes = self.bytes.start..consumed.end_position;
+                owner.evictions.borrow_mut().add(bytes);
+            }
             owner.by_end.borrow_mut().remove(&self.bytes.end);
         }
     }

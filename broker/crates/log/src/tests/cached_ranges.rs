@@ -9,7 +9,7 @@ use std::time::Duration;
 use corelog_protocol::Offset;
 use corelog_protocol::record::split_batches;
 use corelog_runtime::{BufferPool, SimulatedDisk, Simulator, sleep};
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 
 use super::cache::{append, append_mib, is_cached_from, lag_by, until};
 use crate::testing::rig::{Rig, batch, small_options, start_with_pool, storage};
@@ -80,11 +80,11 @@ impl Backlog {
     async fn consume(&self) -> Vec<i64> {
         let mut timestamps = Vec::new();
         while (timestamps.len() as i64) < self.log.log_end_offset().get() {
-            let bytes = self
-                .fetch(timestamps.len() as i64)
-                .await
-                .unwrap()
-                .to_bytes();
+            let from = timestamps.len() as i64;
+            let read = self.fetch(from).await.unwrap();
+            self.log.move_consumer(Offset::new(from), read.next_offset);
+            let bytes = read.to_bytes();
+            drop(read);
             assert!(!bytes.is_empty());
             for batch in split_batches(&bytes).map(Result::unwrap) {
                 batch.verify_crc().unwrap();
@@ -163,6 +163,48 @@ fn ranges_take_spare_memory_until_the_machine_runs_short_or_nobody_reads_them() 
         sleep(Duration::from_secs(130)).await;
         until("the ranges expire", || shard.cache_bytes() == 0).await;
         assert_eq!(it.pool.extension(), 0);
+    });
+}
+
+#[test]
+fn a_lone_scan_takes_no_spare_memory_but_its_repetition_does() {
+    with_backlog(12, async |it| {
+        let most = Rc::new(Cell::new(0));
+        let (seen, pool) = (Rc::clone(&most), it.pool.clone());
+        it.rig.shard.extend_cache(64 * MIB, move || {
+            seen.update(|it| pool.extension().max(it));
+            i64::MAX
+        });
+        it.consume().await;
+        assert_eq!((most.get(), it.pool.extension()), (0, 0));
+        it.consume().await;
+        let before = it.disk.bytes_read();
+        it.consume().await;
+        assert_eq!(it.disk.bytes_read(), before);
+    });
+}
+
+#[test]
+fn a_scan_takes_spare_memory_for_a_consumer_that_follows_it() {
+    with_backlog(12, async |it| {
+        it.rig.shard.extend_cache(64 * MIB, || i64::MAX);
+        let slow = async {
+            // It needs all of the backlog, since it stays at its start.
+            for at in 0..3 {
+                it.log.move_consumer(Offset::new(at), Offset::new(at + 1));
+                sleep(Duration::from_secs(30)).await;
+            }
+        };
+        let unread = &it.rig.logs[&1];
+        append(unread, &batch(&[vec![7; 20_000]], 1)).await;
+        it.rig.shard.checkpoint_now().await.unwrap();
+        unread.release_memory();
+        assert!(it.rig.shard.cache_bytes() > 0 && is_cached_from(unread, 0));
+        join(slow, it.consume()).await;
+        assert!(is_cached_from(unread, 0), "the ranges have taken the pool");
+        let before = it.disk.bytes_read();
+        it.consume().await;
+        assert_eq!(it.disk.bytes_read(), before);
     });
 }
 

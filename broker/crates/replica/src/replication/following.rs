@@ -41,8 +41,8 @@ struct LinkAssignment {
     epoch: LeaderEpoch,
     /// The leader's shard by the metadata, if the session is with another.
     next_shard: Option<ShardId>,
-    /// `next_shard` has named the session's shard. It is not tried again before the metadata changes,
-    /// because a change of link has no backoff.
+    /// `next_shard` has sent the follower here. The follower does not return there before the metadata
+    /// changes, because a change of link has no backoff.
     is_redirected: bool,
 }
 
@@ -116,7 +116,8 @@ impl FollowerLinks {
             .is_some_and(|it| it.next_shard.is_some())
     }
 
-    /// Called for a partition without a session. Moves it to its leader's next shard, if there is one.
+    /// Called for a partition without a session. Moves it to its leader's next shard, if there is one
+    /// that has not redirected it.
     pub(super) fn follow_moved_leader(self: &Rc<Self>, id: TopicPartition) {
         let next = (self.assignments.borrow().get(&id))
             .filter(|it| !it.is_redirected)
