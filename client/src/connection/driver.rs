@@ -24,8 +24,8 @@ use crate::error::ConnectionError;
 const FIRST_READ_BYTES: usize = 1 << 10;
 /// The capacity that reads grow to, unless a large frame is partly received.
 const READ_BYTES: usize = 128 << 10;
-/// The most capacity reserved at once, so that memory grows with the bytes received and not with
-/// the length that a header claims.
+/// The most capacity reserved at once, or else twice what has arrived of any frame. Memory thus grows
+/// with the bytes received, and not with the length that a header claims.
 const LARGE_READ_BYTES: usize = 1 << 20;
 
 /// A TCP or TLS stream.
@@ -40,6 +40,7 @@ pub(crate) struct Driver {
     received: BytesMut,
     /// The capacity to reserve for a read. Grows when a read fills the buffer.
     read_bytes: usize,
+    largest_frame_bytes: usize,
     /// The bytes queued as far as this driver knows, and those that the socket has taken.
     queued: u64,
     flushed: u64,
@@ -104,6 +105,7 @@ impl Driver {
             shared,
             socket,
             received: BytesMut::new(),
+            largest_frame_bytes: 0,
             read_bytes: FIRST_READ_BYTES,
             queued: 0,
             flushed: 0,
@@ -195,7 +197,10 @@ impl Driver {
             if self.received.is_empty() {
                 ready!(self.poll_read(&limits, context))?;
             }
+            let buffered = self.received.len();
             let decoded = decode_frame(&mut self.received, &limits);
+            let frame_bytes = buffered - self.received.len();
+            self.largest_frame_bytes = self.largest_frame_bytes.max(frame_bytes);
             match decoded.map_err(|error| self.shared.malformed("a frame", error))? {
                 Some(frame) => {
                     if let Some(response) = self.shared.dispatch(frame)? {
@@ -212,7 +217,13 @@ impl Driver {
         limits: &FrameLimits,
         context: &mut Context<'_>,
     ) -> Poll<Result<(), ConnectionError>> {
-        self.received.reserve(self.read_capacity(limits));
+        let capacity = self.read_capacity(limits);
+        // `reserve` would also copy the frames that have left the buffer.
+        if !self.received.try_reclaim(capacity) {
+            let mut larger = BytesMut::with_capacity(self.received.len() + capacity);
+            larger.extend_from_slice(&self.received);
+            self.received = larger;
+        }
         let read = ready!(pin!(self.socket.read_buf(&mut self.received)).poll(context));
         Poll::Ready(match read {
             Ok(0) => Err(self.shared.close("the broker closed it")),
@@ -242,7 +253,12 @@ impl Driver {
         // `decode_frame` has already rejected an invalid header.
         let body = FrameHeader::decode(head, limits).map_or(0, |header| header.body_length());
         let missing = (FRAME_HEADER_BYTES + body).saturating_sub(buffer.len());
-        missing.clamp(self.read_bytes, LARGE_READ_BYTES)
+        let most = LARGE_READ_BYTES.max(2 * self.largest_frame_bytes.max(buffer.len()));
+        // More capacity means a copy of what has arrived of the frame.
+        match missing <= buffer.capacity() - buffer.len() {
+            true => missing.max(1),
+            false => missing.clamp(self.read_bytes, most),
+        }
     }
 
     fn fail(&self, action: &'static str, error: io::Error) -> ConnectionError {

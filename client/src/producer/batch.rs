@@ -188,7 +188,7 @@ impl OpenBatch {
 
     /// Appends a record if `fits` accepts the new size and the buffer holds it. Returns the
     /// record's index. Leaves error reporting to [`append`](Self::append).
-    #[inline]
+    #[inline(always)]
     pub(super) fn append_if(
         &mut self,
         record: &ProducerRecord<'_>,

@@ -26,6 +26,7 @@ mod transaction;
 
 use std::fmt;
 use std::pin::pin;
+use std::ptr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -410,7 +411,8 @@ impl Producer {
                     .iter()
                     .take(MAX_RUN_RECORDS)
                     .take_while(|it| {
-                        it.topic == first.topic
+                        // The same string spares the call that compares two.
+                        (ptr::eq(it.topic, first.topic) || it.topic == first.topic)
                             && it.partition == record.partition
                             && (it.partition.is_some() || choice.is_sticky() && it.key.is_none())
                     });
