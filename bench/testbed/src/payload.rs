@@ -12,8 +12,14 @@
 //! batch, where a codec would store them only once.
 
 mod letters;
+mod stamp_crcs;
 
+use std::mem;
+use std::slice::ChunksExact;
 use std::time::{Duration, Instant};
+
+use letters::Letters;
+use stamp_crcs::{StampCrcs, StampFields};
 
 /// Bytes of the stamp in front of the letters.
 pub const STAMP: usize = 24;
@@ -38,13 +44,10 @@ pub struct Stamp {
 }
 
 impl Stamp {
-    fn write_into(self, value: &mut [u8]) {
+    #[inline]
+    fn fields(self) -> StampFields {
         let due = u64::try_from(self.due.as_nanos()).unwrap_or(u64::MAX);
-        value[..8].copy_from_slice(&self.sequence.to_le_bytes());
-        value[8..16].copy_from_slice(&due.to_le_bytes());
-        value[16..20].copy_from_slice(&self.producer.to_le_bytes());
-        let crc = crc32c::crc32c(&value[..20]);
-        value[20..STAMP].copy_from_slice(&crc.to_le_bytes());
+        (self.sequence, due, self.producer)
     }
 }
 
@@ -61,6 +64,10 @@ impl Epoch {
         self.0.elapsed()
     }
 
+    pub fn until(self, moment: Instant) -> Duration {
+        moment - self.0
+    }
+
     pub fn at(self, after: Duration) -> Instant {
         self.0 + after
     }
@@ -71,6 +78,7 @@ impl Epoch {
 pub struct Payloads {
     /// The values of a workload file, which are sent in turn. `None`: random letters.
     pool: Option<Vec<u8>>,
+    letters: Letters,
     size: usize,
     /// The values that were stamped last.
     values: Vec<u8>,
@@ -83,6 +91,7 @@ impl Payloads {
         assert!(size >= STAMP, "a value holds its stamp");
         Self {
             pool: None,
+            letters: Letters::new(),
             size,
             values: Vec::new(),
         }
@@ -98,6 +107,10 @@ impl Payloads {
         }
     }
 
+    pub fn size(&self) -> usize {
+        self.size
+    }
+
     /// Whether this many bytes of consecutive values hold one twice.
     pub fn repeat_within(&self, bytes: usize) -> bool {
         let pool = self.pool.as_ref();
@@ -106,15 +119,50 @@ impl Payloads {
 
     /// The value with this stamp.
     pub fn stamped(&mut self, stamp: Stamp) -> &[u8] {
-        self.stamp_at(0, stamp);
-        &self.values[..self.size]
+        self.make(stamp, 1)
+    }
+
+    /// The values for `first` and the following sequences, up to `most`: at least one, and as many as
+    /// fit the cache.
+    pub fn stamped_from(&mut self, first: Stamp, most: usize) -> ChunksExact<'_, u8> {
+        let size = self.size;
+        let count = most.clamp(1, TOGETHER_BYTES.div_ceil(size));
+        self.make(first, count).chunks_exact(size)
+    }
+
+    fn make(&mut self, first: Stamp, count: usize) -> &[u8] {
+        let (mut values, bytes) = (mem::take(&mut self.values), count * self.size);
+        values.resize(bytes.max(values.len()), 0);
+        self.write(first, &mut values[..bytes]);
+        self.values = values;
+        &self.values[..bytes]
+    }
+
+    /// Fills `values` with those of consecutive sequences.
+    fn write(&self, first: Stamp, values: &mut [u8]) {
+        let (mut sequence, due, producer) = first.fields();
+        if self.pool.is_none() {
+            self.letters.fill(position(sequence, self.size, 0), values);
+        }
+        let mut crcs = StampCrcs::new();
+        for value in values.chunks_exact_mut(self.size) {
+            if let Some(pool) = &self.pool {
+                value.copy_from_slice(pooled(pool, sequence, self.size));
+            }
+            let stamp = &mut value[..STAMP];
+            stamp[..8].copy_from_slice(&sequence.to_le_bytes());
+            stamp[8..16].copy_from_slice(&due.to_le_bytes());
+            stamp[16..20].copy_from_slice(&producer.to_le_bytes());
+            stamp[20..].copy_from_slice(&crcs.of((sequence, due, producer)).to_le_bytes());
+            sequence = sequence.wrapping_add(1);
+        }
     }
 
     /// Like [`stamped`](Self::stamped), for payloads that many producers share. The time at which
     /// the record is `sent` follows the stamp.
     pub fn copy_stamped(&self, stamp: Stamp, sent: Duration, value: &mut Vec<u8>) {
         value.resize(self.size, 0);
-        write_value(self.pool.as_deref(), stamp, value);
+        self.write(stamp, value);
         let sent = u64::try_from(sent.as_nanos()).unwrap_or(u64::MAX);
         value[STAMP..STAMP_AND_SENT].copy_from_slice(&sent.to_le_bytes());
     }
@@ -123,57 +171,58 @@ impl Payloads {
     pub fn check_copy(&self, value: &[u8]) -> Option<(Stamp, Duration)> {
         let sent = u64::from_le_bytes(array(value.get(STAMP..STAMP_AND_SENT)?));
         Some((
-            self.check_from(STAMP_AND_SENT, value)?,
+            self.checker().check_from(STAMP_AND_SENT, value)?,
             Duration::from_nanos(sent),
         ))
     }
 
-    /// The values for the first of these stamps: at least one, and as many as fit the cache.
-    pub fn stamped_together(&mut self, stamps: impl Iterator<Item = Stamp>) -> Vec<&[u8]> {
-        let mut end = 0;
-        for stamp in stamps.take(TOGETHER_BYTES.div_ceil(self.size)) {
-            self.stamp_at(end, stamp);
-            end += self.size;
-        }
-        self.values[..end].chunks_exact(self.size).collect()
-    }
-
-    fn stamp_at(&mut self, start: usize, stamp: Stamp) {
-        let end = start + self.size;
-        self.values.resize(end.max(self.values.len()), 0);
-        write_value(self.pool.as_deref(), stamp, &mut self.values[start..end]);
-    }
-
     /// The stamp of a value that was read, if every byte of it is right.
     pub fn check(&self, value: &[u8]) -> Option<Stamp> {
-        self.check_from(STAMP, value)
+        self.checker().check(value)
     }
 
-    fn check_from(&self, first_letter: usize, value: &[u8]) -> Option<Stamp> {
-        let (stamp, rest) = (value.first_chunk::<STAMP>()?, value.get(first_letter..)?);
-        let crc = u32::from_le_bytes(array(&stamp[20..]));
-        if value.len() != self.size || crc != crc32c::crc32c(&stamp[..20]) {
-            return None;
+    #[inline]
+    pub fn checker(&self) -> Checker<'_> {
+        Checker {
+            payloads: self,
+            crcs: StampCrcs::new(),
         }
-        let sequence = u64::from_le_bytes(array(&stamp[..8]));
-        let is_intact = match &self.pool {
-            Some(pool) => rest == &pooled(pool, sequence, self.size)[first_letter..],
-            None => letters::matches(position(sequence, self.size, first_letter), rest),
-        };
-        is_intact.then(|| Stamp {
-            producer: u32::from_le_bytes(array(&stamp[16..20])),
-            sequence,
-            due: Duration::from_nanos(u64::from_le_bytes(array(&stamp[8..16]))),
-        })
     }
 }
 
-fn write_value(pool: Option<&[u8]>, stamp: Stamp, value: &mut [u8]) {
-    match pool {
-        Some(pool) => value.copy_from_slice(pooled(pool, stamp.sequence, value.len())),
-        None => letters::fill(position(stamp.sequence, value.len(), 0), value),
+/// Checks values as [`Payloads::check`] does, and consecutive ones faster.
+pub struct Checker<'a> {
+    payloads: &'a Payloads,
+    crcs: StampCrcs,
+}
+
+impl Checker<'_> {
+    #[inline]
+    pub fn check(&mut self, value: &[u8]) -> Option<Stamp> {
+        self.check_from(STAMP, value)
     }
-    stamp.write_into(value);
+
+    #[inline]
+    fn check_from(&mut self, first_letter: usize, value: &[u8]) -> Option<Stamp> {
+        let Payloads { size, letters, .. } = *self.payloads;
+        let (stamp, rest) = (value.first_chunk::<STAMP>()?, value.get(first_letter..)?);
+        let sequence = u64::from_le_bytes(array(&stamp[..8]));
+        let due = u64::from_le_bytes(array(&stamp[8..16]));
+        let producer = u32::from_le_bytes(array(&stamp[16..20]));
+        let crc = u32::from_le_bytes(array(&stamp[20..]));
+        if value.len() != size || crc != self.crcs.of((sequence, due, producer)) {
+            return None;
+        }
+        let is_intact = match &self.payloads.pool {
+            Some(pool) => rest == &pooled(pool, sequence, size)[first_letter..],
+            None => letters.matches(position(sequence, size, first_letter), rest),
+        };
+        is_intact.then(|| Stamp {
+            producer,
+            sequence,
+            due: Duration::from_nanos(due),
+        })
+    }
 }
 
 fn pooled(pool: &[u8], sequence: u64, size: usize) -> &[u8] {
@@ -181,10 +230,12 @@ fn pooled(pool: &[u8], sequence: u64, size: usize) -> &[u8] {
 }
 
 /// Where a byte of a value lies in the stream of letters.
+#[inline]
 fn position(sequence: u64, size: usize, byte: usize) -> u64 {
     sequence.wrapping_mul(size as u64).wrapping_add(byte as u64)
 }
 
+#[inline]
 fn array<const N: usize>(bytes: &[u8]) -> [u8; N] {
     bytes
         .try_into()
@@ -235,14 +286,29 @@ mod tests {
     }
 
     #[test]
+    fn values_that_are_made_together_equal_those_made_alone() {
+        for size in [STAMP, 100, 5_000] {
+            let (mut payloads, mut alone) = (Payloads::new(size), Payloads::new(size));
+            let values = payloads.stamped_from(stamp(250), 10);
+            assert_eq!(values.len(), 10);
+            for (value, sequence) in values.zip(250..) {
+                assert_eq!(value, alone.stamped(stamp(sequence)));
+            }
+        }
+    }
+
+    #[test]
     fn any_flipped_bit_is_seen() {
-        let mut payloads = Payloads::new(64);
-        let reader = payloads.clone();
-        let value = payloads.stamped(stamp(9)).to_vec();
-        for bit in 0..value.len() * 8 {
-            let mut damaged = value.clone();
-            damaged[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(reader.check(&damaged), None, "bit {bit}");
+        for size in (STAMP..=80).chain([100, 2_075]) {
+            let mut payloads = Payloads::new(size);
+            let value = payloads.stamped(stamp(9)).to_vec();
+            let mut checker = payloads.checker();
+            for bit in 0..value.len() * 8 {
+                assert_eq!(checker.check(&value), Some(stamp(9)));
+                let mut damaged = value.clone();
+                damaged[bit / 8] ^= 1 << (bit % 8);
+                assert_eq!(checker.check(&damaged), None, "bit {bit} of {size} bytes");
+            }
         }
     }
 

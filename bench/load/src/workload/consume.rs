@@ -97,12 +97,12 @@ async fn read_back(
     payloads: &Payloads,
     progress: &AtomicU64,
 ) -> Result<(Consumed, RecordTracker)> {
-    let mut tracker = RecordTracker::default();
+    let (mut tracker, mut checker) = (RecordTracker::default(), payloads.checker());
     let mut consumed = Consumed::start();
     let mut way = ReadProgress::begin(receiver, stretches).await?;
     while !way.is_done() && !interrupt::requested() {
         let received = receiver.poll(POLL, |partition, value| {
-            tracker.enter(partition.get(), payloads.check(value));
+            tracker.enter(partition.get(), checker.check(value));
         });
         consumed.add(received.await?, progress);
         way.look(receiver)?;

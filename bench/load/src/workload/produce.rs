@@ -124,7 +124,7 @@ async fn produce(
     payloads: &mut Payloads,
     mut load: Load<'_>,
 ) -> Result<Produced> {
-    let mut first = 0;
+    let (mut first, size) = (0, payloads.size());
     let started = match load.place.take() {
         None => Instant::now(),
         Some(place) => {
@@ -148,13 +148,12 @@ async fn produce(
                 break;
             }
             sender.time_next(now);
-            due = load.epoch.elapsed();
+            due = load.epoch.until(now);
         }
         let most = (STRIDE - measured % STRIDE).min(load.records - measured);
         let sequences = (first + measured)..(first + measured + most);
-        let stamps = sequences.clone().map(|it| load.stamp(it, due));
-        let values = payloads.stamped_together(stamps);
-        unsettled_bytes += values.iter().map(|value| value.len()).sum::<usize>();
+        let values = payloads.stamped_from(load.stamp(sequences.start, due), most as usize);
+        unsettled_bytes += values.len() * size;
         measured += values.len() as u64;
         let partitions = sequences.map(|it| load.partition(it));
         let handed_over = sender.send_all(load.topic, partitions.zip(values)).await;

@@ -1,6 +1,5 @@
 //! Tracks which of the sent records were read back.
 
-use std::collections::hash_map::Entry;
 use std::fmt;
 use std::ops::Range;
 
@@ -18,13 +17,24 @@ pub const MOST_RECORDS: u64 = 1 << 30;
 /// What one consumer has seen.
 #[derive(Default)]
 pub struct RecordTracker {
-    /// By producer.
-    seen: HashMap<u32, SequenceSet>,
-    /// The last sequence by partition and producer.
-    last: HashMap<(i32, u32), u64>,
+    seen: Vec<SequenceSet>,
+    /// Each producer's index in `seen`.
+    producers: HashMap<u32, usize>,
+    /// The highest sequence by partition and producer, except that of `batch`.
+    highest: HashMap<(i32, u32), u64>,
+    batch: Option<Batch>,
     duplicated: u64,
     reordered: u64,
     damaged: u64,
+}
+
+/// What the last record has looked up. The other records of its batch need the same.
+#[derive(Clone, Copy)]
+struct Batch {
+    /// The partition and the producer.
+    key: (i32, u32),
+    seen_index: usize,
+    highest: u64,
 }
 
 /// A bitset of sequence numbers.
@@ -33,6 +43,7 @@ struct SequenceSet(Vec<u64>);
 
 impl SequenceSet {
     /// True if it was not there yet.
+    #[inline]
     fn insert(&mut self, sequence: u64) -> bool {
         let (word, bit) = ((sequence / 64) as usize, 1 << (sequence % 64));
         if word >= self.0.len() {
@@ -64,39 +75,59 @@ impl SequenceSet {
 impl RecordTracker {
     /// Adds a consumed record; `stamp` is `None` if it is corrupt. Returns whether it is intact and
     /// new.
+    #[inline]
     pub(crate) fn enter(&mut self, partition: i32, stamp: Option<Stamp>) -> bool {
         let Some(stamp) = stamp.filter(|stamp| stamp.sequence < MOST_RECORDS) else {
             self.damaged += 1;
             return false;
         };
-        let new = self
-            .seen
-            .entry(stamp.producer)
-            .or_default()
-            .insert(stamp.sequence);
-        let last = match self.last.entry((partition, stamp.producer)) {
-            Entry::Vacant(entry) => {
-                entry.insert(stamp.sequence);
-                None
-            }
-            Entry::Occupied(mut entry) => {
-                let last = *entry.get();
-                entry.insert(last.max(stamp.sequence));
-                Some(last)
+        let key = (partition, stamp.producer);
+        let batch = match &mut self.batch {
+            Some(batch) if batch.key == key => batch,
+            _ => {
+                let batch = self.look_up(key);
+                self.batch.insert(batch)
             }
         };
+        let new = self.seen[batch.seen_index].insert(stamp.sequence);
         if !new {
             self.duplicated += 1;
-        } else if last.is_some_and(|last| stamp.sequence < last) {
+        } else if stamp.sequence < batch.highest {
             self.reordered += 1;
         }
+        batch.highest = batch.highest.max(stamp.sequence);
         new
+    }
+
+    #[inline(never)]
+    fn look_up(&mut self, key: (i32, u32)) -> Batch {
+        if let Some(last) = self.batch {
+            self.highest.insert(last.key, last.highest);
+        }
+        Batch {
+            key,
+            seen_index: self.index_of(key.1),
+            highest: self.highest.get(&key).copied().unwrap_or(0),
+        }
+    }
+
+    fn index_of(&mut self, producer: u32) -> usize {
+        *self.producers.entry(producer).or_insert_with(|| {
+            self.seen.push(SequenceSet::default());
+            self.seen.len() - 1
+        })
+    }
+
+    fn seen_of(&self, producer: u32) -> &SequenceSet {
+        static NOTHING: SequenceSet = SequenceSet(Vec::new());
+        (self.producers.get(&producer)).map_or(&NOTHING, |index| &self.seen[*index])
     }
 
     /// Merges another consumer's tracker into this one.
     pub fn merge(&mut self, other: &Self) {
-        for (producer, seen) in &other.seen {
-            self.duplicated += self.seen.entry(*producer).or_default().merge(seen);
+        for &producer in other.producers.keys() {
+            let index = self.index_of(producer);
+            self.duplicated += self.seen[index].merge(other.seen_of(producer));
         }
         self.duplicated += other.duplicated;
         self.reordered += other.reordered;
@@ -141,9 +172,8 @@ impl RecordTracker {
 
     /// The first contiguous range of missing records, with its producer.
     fn first_missing(&self, sent: &[u64]) -> Option<(u32, Range<u64>)> {
-        let nothing = SequenceSet::default();
         (0u32..).zip(sent).find_map(|(producer, &records)| {
-            let seen = self.seen.get(&producer).unwrap_or(&nothing);
+            let seen = self.seen_of(producer);
             let start = (0..records).find(|&sequence| !seen.contains(sequence))?;
             let end = (start..records).find(|&sequence| seen.contains(sequence));
             Some((producer, start..end.unwrap_or(records)))
@@ -152,10 +182,9 @@ impl RecordTracker {
 
     /// Compares with `sent`, the record count of each producer.
     pub fn verdict(&self, sent: &[u64], acknowledged: u64) -> Verdict {
-        let nothing = SequenceSet::default();
         let mut read_back = 0;
         for (producer, &records) in (0u32..).zip(sent) {
-            let seen = self.seen.get(&producer).unwrap_or(&nothing);
+            let seen = self.seen_of(producer);
             read_back += (0..records)
                 .filter(|&sequence| seen.contains(sequence))
                 .count() as u64;
@@ -268,6 +297,15 @@ mod tests {
         let verdict = tracker.verdict(&[3], 3);
         assert_eq!((verdict.reordered, verdict.read_back), (1, 3));
         assert!(!verdict.is_good());
+    }
+
+    #[test]
+    fn a_reordering_is_seen_across_the_batches_of_other_partitions() {
+        let mut tracker = RecordTracker::default();
+        for (partition, producer, sequence) in [(0, 0, 2), (1, 0, 0), (0, 1, 0), (0, 0, 1)] {
+            tracker.enter(partition, stamp(producer, sequence));
+        }
+        assert_eq!(tracker.verdict(&[3, 1], 4).reordered, 1);
     }
 
     #[test]
