@@ -28,8 +28,9 @@ const SHARES: &str = "\
 Ceilings, measured in the same run on the same cores and disk:
   bare loop        receive, CRC-32C, direct write, ack: what a broker could do if partitions,
                    protocol and recovery cost nothing. At `written` it acks when the write
-                   completed; at `sync` it flushes a group and acks that. Same frame size,
-                   connections (at most four for each) and frames in flight as the producers;
+                   completed; at `sync` it flushes a group and acks that. Same connections (at
+                   most four for each) and frames in flight as the producers, and like them it
+                   gathers smaller batches into frames of up to 1 MiB;
                    same file state as the broker's segments (batches from 48 KiB) or journal
                    (smaller ones). Slices of broker and bare loop alternate; medians are shown.
                    Beside `sustained` it writes as much as the broker, and both times include a

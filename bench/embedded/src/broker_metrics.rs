@@ -40,7 +40,7 @@ impl Samples {
         Ok(Self::parse(&page))
     }
 
-    fn parse(page: &str) -> Self {
+    pub(crate) fn parse(page: &str) -> Self {
         let lines = page.lines().filter(|line| !line.starts_with('#'));
         Self(lines.filter_map(sample).collect())
     }
@@ -68,7 +68,7 @@ impl Samples {
         sums
     }
 
-    fn named(&self, name: &str) -> impl Iterator<Item = &Sample> {
+    pub(crate) fn named(&self, name: &str) -> impl Iterator<Item = &Sample> {
         self.0.iter().filter(move |sample| sample.name == name)
     }
 }

@@ -2,6 +2,7 @@
 //! that knows the broker's code. Only `corelog-bench` uses it, so its interface may change.
 
 pub mod broker_metrics;
+pub mod fsyncs;
 pub mod logging;
 
 use std::net::SocketAddr;
@@ -17,6 +18,7 @@ use corelog_testbed::security;
 use serde::{Deserialize, Serialize};
 
 use crate::broker_metrics::Samples;
+use crate::fsyncs::Fsyncs;
 
 static VERSION: OnceLock<&str> = OnceLock::new();
 
@@ -170,6 +172,11 @@ impl Embedded {
             mesh_hops: samples.sum("corelog_mesh_hops_total").round() as u64,
             bytes_by_shard: bytes.iter().map(|bytes| bytes.round() as u64).collect(),
         })
+    }
+
+    pub fn fsyncs(&self) -> Result<Fsyncs> {
+        let samples = Samples::fetch(self.http).context("cannot read the broker's metrics")?;
+        Ok(Fsyncs::of(&samples))
     }
 
     pub fn stop(self) -> Result<()> {

@@ -246,7 +246,7 @@ impl Throughput {
     }
 }
 
-/// What kept producers at full speed from going faster. Shares are from 0 to 1.
+/// What kept producers at full speed from going faster. A share of 1 is 100 %.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub(crate) enum Limit {
@@ -268,8 +268,12 @@ pub(crate) enum Limit {
     Waiting,
     /// Not the disk, and the CPU time of broker and clients cannot be told apart.
     SharedCores,
-    /// No core is saturated, and the disk was not measured.
-    Unknown,
+    /// No core is saturated, and the disk's bandwidth is not known.
+    Unknown {
+        /// The broker wrote this share of what the bare loop writes, which is thus no ceiling.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        exceeded_share: Option<f64>,
+    },
     /// The brokers are external, and the clients have CPU time left.
     BrokersOrNetwork,
 }

@@ -45,8 +45,8 @@ pub(crate) fn run(steps: &[Plan]) -> Result<CoreSweep> {
 }
 
 fn measure(plan: &Plan, scratch: &Scratch) -> Result<Report> {
-    let report = on_embedded(plan, scratch, plan.needs_retention(), |servers, scratch| {
-        Suite::new(plan, servers, scratch).run()
+    let report = on_embedded(plan, scratch, plan.needs_retention(), |servers, local| {
+        Suite::new(plan, servers, local).run()
     })?;
     let dir = scratch.join(BROKER_DIR);
     fs::remove_dir_all(&dir).with_context(|| format!("cannot remove {}", dir.display()))?;

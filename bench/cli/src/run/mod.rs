@@ -32,20 +32,27 @@ pub(crate) use setup::set_up;
 /// The embedded broker's data directory, within the run's.
 const BROKER_DIR: &str = "broker";
 
+/// The embedded broker, and the run's directory on its disk.
+#[derive(Clone, Copy)]
+pub(crate) struct LocalBroker<'a> {
+    scratch: &'a Scratch,
+    embedded: &'a Embedded,
+}
+
 pub(crate) fn suite(args: &Args, plan: Plan) -> Result<Report> {
     let shards = match &plan.brokers {
         Some(brokers) => shard_counts(&plan, brokers)?,
         None => plan.shards,
     };
     let plan = &plan.for_shards(args, shards);
-    on_brokers(plan, plan.needs_retention(), |servers, scratch| {
-        Suite::new(plan, servers, scratch).run()
+    on_brokers(plan, plan.needs_retention(), |servers, local| {
+        Suite::new(plan, servers, local).run()
     })
 }
 
 pub(crate) fn openmessaging(plan: &OpenMessagingPlan) -> Result<Report> {
-    on_brokers(&plan.base, true, |servers, scratch| {
-        openmessaging::run(plan, servers, scratch)
+    on_brokers(&plan.base, true, |servers, local| {
+        openmessaging::run(plan, servers, local.map(|it| it.scratch))
     })
 }
 
@@ -62,7 +69,7 @@ fn shard_counts(plan: &Plan, servers: &Servers) -> Result<ShardCounts> {
 fn on_brokers(
     plan: &Plan,
     needs_retention: bool,
-    measure: impl FnOnce(Servers, Option<&Scratch>) -> Result<Report>,
+    measure: impl FnOnce(Servers, Option<LocalBroker<'_>>) -> Result<Report>,
 ) -> Result<Report> {
     if let Some(brokers) = &plan.brokers {
         return measure(brokers.clone(), None);
@@ -76,12 +83,16 @@ fn on_embedded(
     plan: &Plan,
     scratch: &Scratch,
     needs_retention: bool,
-    measure: impl FnOnce(Servers, Option<&Scratch>) -> Result<Report>,
+    measure: impl FnOnce(Servers, Option<LocalBroker<'_>>) -> Result<Report>,
 ) -> Result<Report> {
     let mut options = Options::new(scratch.join(BROKER_DIR), plan.cores.broker.clone());
     options.needs_retention = needs_retention;
     let broker = Embedded::start(options)?;
-    let report = measure(Servers::Native(broker.servers()), Some(scratch));
+    let local = LocalBroker {
+        scratch,
+        embedded: &broker,
+    };
+    let report = measure(Servers::Native(broker.servers()), Some(local));
     let figures = broker.figures();
     // Stop the broker before its directory is removed, even if the run failed.
     let stopped = broker.stop();

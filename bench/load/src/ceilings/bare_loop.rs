@@ -2,8 +2,8 @@
 //!
 //! It bounds what a broker could reach if partitions, protocol, offsets and recovery were free. One
 //! io_uring thread per broker core receives frames, computes their CRC-32C and writes them with
-//! direct I/O, without copying. Frame size, connections and frames in flight match the broker's
-//! load.
+//! direct I/O, without copying. A frame stands for a produce request. Connections and frames in
+//! flight match the broker's load.
 
 use std::collections::VecDeque;
 use std::io;

@@ -162,7 +162,7 @@ fn limit_name(limit: Limit) -> &'static str {
         Limit::CpuQuota { .. } => "CPU quota",
         Limit::Waiting => "disk waits",
         Limit::SharedCores => "shared CPU",
-        Limit::Unknown | Limit::BrokersOrNetwork => "unknown",
+        Limit::Unknown { .. } | Limit::BrokersOrNetwork => "unknown",
     }
 }
 

@@ -216,7 +216,14 @@ pub(super) fn cause(limit: Limit) -> String {
                            bandwidth is left (more --producers may get more)"
                 .to_owned()
         }
-        Limit::Unknown => "not the CPU, and this file system shows no writes to a disk".to_owned(),
+        Limit::Unknown { exceeded_share } => match exceeded_share {
+            Some(share) => format!(
+                "unknown: no core is saturated, and the broker wrote more than a bare write loop \
+                 ({} of it)",
+                percent(share)
+            ),
+            None => "not the CPU, and this file system shows no writes to a disk".to_owned(),
+        },
         Limit::SharedCores => "probably the cores that broker and clients share".to_owned(),
         Limit::BrokersOrNetwork => {
             "the brokers or the network, as this tool has CPU time left".to_owned()

@@ -38,6 +38,9 @@ const FEWEST_WAYS: u32 = 400;
 /// producer to every core of a large broker. A producer's own buffer fills only a few connections.
 const CONNECTIONS_OF_PRODUCER: usize = 4;
 
+/// The most that one frame of each connection to a core gathers in all. This bounds the buffers.
+const GATHERED_BYTES: usize = 16 << 20;
+
 /// By how much the broker extends a segment at a time, at most.
 const SEGMENT_STEP: u64 = 16 << 20;
 
@@ -166,7 +169,9 @@ impl Suite<'_> {
         let bytes = part.batch_size.0.max(self.plan.record_size);
         let (producers, servers) = (self.plan.producers, cores.broker.len().max(1));
         let connections = producers.min((CONNECTIONS_OF_PRODUCER * producers).div_ceil(servers));
-        let frames = Frames::new(bytes, IN_FLIGHT, connections);
+        // A producer gathers small batches into large requests, and the broker writes them together.
+        let request = LARGE_BATCH.0.min(GATHERED_BYTES / connections);
+        let frames = Frames::new(bytes.max(request), IN_FLIGHT, connections);
         let name = |core: usize| format!("segment-{core}");
         let mut targets = Vec::new();
         for core in 0..servers {

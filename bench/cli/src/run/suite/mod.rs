@@ -30,6 +30,7 @@ use corelog_bench_load::workload::clients;
 use corelog_bench_load::workload::session::{Durabilities, Session, Topic};
 use corelog_bench_load::workload::tail::Readers;
 use corelog_collections::DynSort;
+use corelog_embedded::Embedded;
 use corelog_protocol::Durability;
 use corelog_testbed::interrupt;
 use corelog_testbed::latency::Latencies;
@@ -41,6 +42,7 @@ use crate::results::{
     Ceilings, Group, Knee, Latency, Recording, Report, RowName, Settings, Steady, Throughput,
     Verdict,
 };
+use crate::run::LocalBroker;
 use crate::run::observation::{self, Observation};
 use crate::run::setup::warn_once;
 use slice::Slice;
@@ -52,6 +54,7 @@ pub(crate) struct Suite<'a> {
     progress: Progress,
     /// Where the ceilings' files go; absent when the broker is not in this process.
     scratch: Option<&'a Scratch>,
+    embedded: Option<&'a Embedded>,
     /// The disk that holds the broker's files, if it is local.
     disk: Option<DiskFlushes>,
     /// A pre-existing topic, used for all measurements.
@@ -84,12 +87,14 @@ struct Measurements {
 }
 
 impl<'a> Suite<'a> {
-    pub(crate) fn new(plan: &'a Plan, servers: Servers, scratch: Option<&'a Scratch>) -> Self {
+    pub(crate) fn new(plan: &'a Plan, servers: Servers, local: Option<LocalBroker<'a>>) -> Self {
+        let scratch = local.map(|it| it.scratch);
         Self {
             plan,
             session: Session::new(plan.session_options(), servers),
             progress: Progress::start(planned(plan)),
             scratch,
+            embedded: local.map(|it| it.embedded),
             disk: scratch.and_then(|scratch| DiskFlushes::beneath(scratch.path())),
             existing: None,
             zero_filled: Vec::new(),

@@ -34,35 +34,29 @@ impl Suite<'_> {
         Ok((Slice::of_consumers(&consumed, observed), all))
     }
 
-    /// Writes records and reads them slice after slice: nearly all have left the broker's memory by
-    /// then.
+    /// Each slice writes a backlog and reads it once, because a broker caches what is read again.
     pub(super) fn catch_up(&mut self, part: &Part) -> Result<Option<Throughput>> {
-        if interrupt::requested() {
-            return Ok(None);
-        }
-        let topic = self.topic(part.durability, self.plan.partitions)?;
-        let written = self.write_once(part, &topic)?;
-        let records: u64 = written.sent.iter().sum();
-        let beside = self.write_beside(records * self.plan.record_size as u64)?;
-        for number in 0..part.slices {
-            let step = format!("read from the disk, slice {}", number + 1);
-            self.progress.step(step.clone(), part.slice.expected());
-            let tracker = self.read_back_all(&written.stretches)?;
+        for number in 1..=part.slices {
             if interrupt::requested() {
                 break;
             }
-            if let Some(beside) = &beside {
-                self.read_beside(part, beside)?;
+            let topic = self.topic(part.durability, self.plan.partitions)?;
+            let written = self.write_once(part, &topic)?;
+            let records: u64 = written.sent.iter().sum();
+            let beside = self.write_beside(records * self.plan.record_size as u64)?;
+            let step = format!("read from the disk, slice {number}");
+            self.progress.step(step.clone(), part.slice.expected());
+            let tracker = self.read_back_all(&written.stretches)?;
+            if !interrupt::requested() {
+                self.verdict.add(written.verdict(&tracker).context(step)?);
+                if let Some(beside) = &beside {
+                    self.read_beside(part, beside)?;
+                }
             }
-            let verdict = written.verdict(&tracker).context(step)?;
-            // The records were sent once, so count only the first pass.
-            if number == 0 {
-                self.verdict.add(verdict);
-            }
+            drop(beside);
+            self.remove_beside()?;
+            self.delete(&topic)?;
         }
-        drop(beside);
-        self.remove_beside()?;
-        self.delete(&topic)?;
         Ok(self.consumed_from_the_beginning())
     }
 

@@ -17,6 +17,8 @@ use crate::results::{Busy, Limit, Throughput};
 
 /// The share from which a core or the disk counts as saturated.
 const SATURATED: f64 = 0.85;
+/// A higher share of the bare loop is more than an error of measurement: it proves no limit.
+const EXCEEDED: f64 = 1.1;
 
 impl Suite<'_> {
     /// `possible`: what can be measured of each load.
@@ -170,6 +172,9 @@ fn embedded_limit(figure: &Throughput, busiest: Option<Busy>) -> Limit {
         Limit::BrokerCpu { busy: broker }
     } else if clients >= SATURATED {
         Limit::ClientCpu { busy: clients }
+    } else if share > EXCEEDED {
+        let exceeded_share = Some(share);
+        Limit::Unknown { exceeded_share }
     } else if share >= SATURATED {
         Limit::DiskBandwidth { share }
     } else if busiest.is_none() {
@@ -177,7 +182,9 @@ fn embedded_limit(figure: &Throughput, busiest: Option<Busy>) -> Limit {
     } else if on_disk.is_some() {
         Limit::Waiting
     } else {
-        Limit::Unknown
+        Limit::Unknown {
+            exceeded_share: None,
+        }
     }
 }
 
@@ -198,5 +205,7 @@ mod tests {
         assert_eq!(limit(0.5, 0.9, 900.0), Limit::ClientCpu { busy: 0.9 });
         assert_eq!(limit(0.5, 0.5, 200.0), Limit::DiskBandwidth { share: 1.0 });
         assert_eq!(limit(0.5, 0.5, 900.0), Limit::Waiting);
+        let exceeded_share = Some(1.25);
+        assert_eq!(limit(0.5, 0.5, 160.0), Limit::Unknown { exceeded_share });
     }
 }

@@ -1,6 +1,6 @@
 //! Measures latency second by second at a fixed rate, while retention deletes old records.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use corelog_bench_load::ceilings::steady_writes;
@@ -8,6 +8,7 @@ use corelog_bench_load::workload::exchange::SendWindow;
 use corelog_bench_load::workload::steady::SteadyRecorder;
 use corelog_bench_load::workload::tracker::MOST_RECORDS;
 use corelog_testbed::interrupt;
+use corelog_testbed::latency::Micros;
 
 use super::limits::on_core;
 use super::{Measurements, Suite};
@@ -17,6 +18,9 @@ use crate::results::{Activity, ProcessMemory, RowName, Steady, SteadyCpu};
 
 /// What all partitions keep together, at least. A consumer that lags by more fails the run.
 pub(super) const RETENTION_BYTES: usize = 1 << 30;
+
+/// Even a spinning disk takes less for an fsync.
+const STALL: Duration = Duration::from_millis(50);
 
 impl Suite<'_> {
     /// Without a `rate`, measures the sustained throughput of `part` first and takes half of it.
@@ -104,8 +108,12 @@ impl Suite<'_> {
         if let Some(scratch) = self.scratch {
             scratch.settle()?;
         }
+        let earlier_fsyncs = self.embedded.and_then(|it| it.fsyncs().ok());
         let began = Instant::now();
         let exchanged = self.exchange_on(&topic, &[], Some(rate), time, &what, Some(&recorder))?;
+        let later_fsyncs = self.embedded.and_then(|it| it.fsyncs().ok());
+        let fsyncs = later_fsyncs.zip(earlier_fsyncs);
+        let slowest_fsync = fsyncs.map(|(later, earlier)| later.slowest_since(&earlier));
         let process_memory = recorder
             .memory_bytes()
             .filter(|_| self.plan.brokers.is_none())
@@ -124,6 +132,13 @@ impl Suite<'_> {
         });
         let mut latency = self.latency(what.clone(), began, exchanged);
         latency.rate = Some(rate);
+        let p99 = Duration::from_secs_f64(latency.measured.p99_us / 1e6);
+        if let Some(fsync) = slowest_fsync.filter(|it| is_stall(*it, p99)) {
+            figures.notes.push(format!(
+                "{what}: the disk stalled. The broker's slowest fsync took at least {}.",
+                Micros(fsync.as_secs_f64() * 1e6)
+            ));
+        }
         figures.steady.push(Steady {
             what,
             rate,
@@ -149,5 +164,25 @@ impl Suite<'_> {
             steady_writes::run(file, rate, record_size, time.warm_up, time.total)
         });
         measured.context("the bare loop cannot write")
+    }
+}
+
+/// Whether an fsync of at least this length explains a row's p99. It may have taken 2.5 times as long,
+/// which is the width of the broker's buckets, and the records behind it queue.
+fn is_stall(fsync: Duration, p99: Duration) -> bool {
+    fsync >= STALL && p99 >= STALL && fsync >= p99 / 4
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_slow_fsync_beside_a_like_p99_is_a_stall() {
+        let ms = Duration::from_millis;
+        assert!(is_stall(ms(100), ms(261)));
+        assert!(!is_stall(ms(25), ms(60)));
+        assert!(!is_stall(ms(100), ms(9)), "no record has waited for it");
+        assert!(!is_stall(ms(100), ms(2_000)), "it explains too little");
     }
 }

@@ -167,7 +167,8 @@ pub(super) fn expected(workload: &Workload) -> Duration {
         Kind::EndToEnd | Kind::CommitLatency | Kind::Mixed => {
             (plan.times.latency * 5 / 4 + knee.unwrap_or_default()) * figures
         }
-        Kind::Consume | Kind::FanOut => plan.times.tail * 2 * figures,
+        Kind::Consume => plan.times.tail + slices(4),
+        Kind::FanOut => plan.times.tail * 2 * figures,
         Kind::Steady | Kind::ManyClients => plan.times.latency * 2 * figures,
         Kind::Rebalance => plan
             .group
