@@ -6,7 +6,9 @@
     bench/scripts/results.py --redraw
 
 The sections:
-  java      Java's client on Corelog and on a warmed Apache Kafka, at rising rates and at full speed
+  native    the native client at full speed, beside the machine's ceilings, on a disk in memory
+  minute    Java's client on Corelog and on a warmed Apache Kafka, for a minute at a time
+  java      the same in short rounds, at rising rates and at full speed
   jobs      its everyday jobs on both, such as transactions, commits and seeks
   shards    the same client on 1 to 16 shards that share a core
   replicas  on three brokers
@@ -14,8 +16,8 @@ The sections:
   xfs       on XFS and on ext4, with the same limits
   redis     lone records and 2,000 connections, beside Redis
 
-Together they take about 30 minutes and 10 GB, on a machine that does nothing else. They need two cores, a JDK and Maven;
-`volume` and `xfs` also root. A section that lacks something is skipped, and one that fails does not stop the others.
+Together they take about 45 minutes and 20 GB, on a machine that does nothing else. They need two cores, a JDK and Maven;
+`native`, `volume` and `xfs` also root. A section that lacks something is skipped, and one that fails does not stop the others.
 Every run is stored as soon as it ends, and --resume goes on after the last one.
 """
 
@@ -64,9 +66,8 @@ def stored(output: Path) -> Json:
 def starting_point(options: argparse.Namespace, folder: Path) -> Json:
     """No sections, or with --only or --resume the stored ones, which must have been measured in the same way."""
     figures = {
-        "build": run([options.binaries / "corelog-broker", "--version"], START).strip(),
         "machine": machine.describe(folder),
-        "options": {it: getattr(options, it) for it in ("seconds", "warm_up", "jvm_warm_up", "rounds", "rate")},
+        "options": {it: getattr(options, it) for it in ("seconds", "long_seconds", "warm_up", "jvm_warm_up", "rounds", "rate")},
     }
     if not (options.only or options.resume) or not (options.output / FIGURES).exists():
         return {**figures, "versions": {}, "sections": {}}
@@ -89,7 +90,7 @@ def measure(options: argparse.Namespace) -> Json:
         options.output.mkdir(parents=True, exist_ok=True)
         try:
             for section in dict.fromkeys(options.only or SECTIONS):
-                if section != "jobs":
+                if section not in ("java", "jobs"):
                     rig.stop_kafka()
                 measure_section(section, rig, figures)
         finally:
@@ -103,13 +104,16 @@ def measure_section(name: str, rig: Rig, figures: Json) -> None:
 
     def store(**state: str) -> None:
         today = datetime.now(UTC).date().isoformat()
-        figures["sections"][name] = {"date": today, "runs": runs + rig.finished, **state}
+        figures["sections"][name] = {"build": build, "date": today, "runs": runs + rig.finished, **state}
         figures["versions"] |= rig.versions
         draft = rig.options.output / f"{FIGURES}.new"
         draft.write_text(json.dumps(figures, indent=1) + "\n")
         draft.replace(rig.options.output / FIGURES)
 
+    build = run([rig.options.binaries / "corelog-broker", "--version"], START).strip()
     earlier = figures["sections"].get(name, {}) if rig.options.resume else {}
+    if earlier.get("build", build) != build:
+        raise Failed(f"`{name}` was begun with {earlier['build']}: measure it anew with --only")
     if earlier and not earlier.keys() & {"failed", "skipped"}:
         return
     rig.finished = list(earlier.get("runs", []))
@@ -145,8 +149,9 @@ def parse_arguments() -> argparse.Namespace:
     add("--resume", action="store_true", help="keep the stored runs, and measure only the missing ones")
     add("--redraw", action="store_true", help="measure nothing: the charts and the page from the stored figures")
     add("--seconds", type=positive, default=10, help="measured of each load")
+    add("--long-seconds", type=positive, default=60, help="the same in `native` and `minute`")
     add("--warm-up", type=positive, default=2, help="seconds of each load before that")
-    add("--jvm-warm-up", type=positive, default=45, help="seconds of load for Kafka; half for Java's client")
+    add("--jvm-warm-up", type=positive, default=45, help="least seconds of load for Kafka; half for Java's client")
     add("--rounds", type=positive, default=3, help="of `java`, and of the lone records of `redis`")
     add("--rate", type=positive, action="append", help=f"records a second in `java`; may be repeated; default: {RATES}")
     add("--folder", type=Path, default=tempfile.gettempdir(), help="on the disk to be measured; default: %(default)s")

@@ -35,7 +35,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 public final class Jobs {
     private static final Duration POLL = Duration.ofMillis(200);
     private static final String[] BULK = {"batch.size=262144", "linger.ms=10"};
-    private static final int BACKLOG_RECORDS = 1 << 20;
+    private static final int BACKLOG_RECORDS = 2 << 20;
     private static final int FANOUT_CONSUMERS = 10;
     private static final int FANOUT_RATE = 5000;
 
@@ -116,19 +116,15 @@ public final class Jobs {
         }
     }
 
+    /** No record is read twice, because Corelog would cache it. */
     private void backlog() throws Exception {
         var partitions = createBacklog();
-        var unread = new AtomicLong();
         try (var consumer = consumer()) {
             consumer.assign(partitions);
-            measure(() -> {
-                if (unread.compareAndSet(0, BACKLOG_RECORDS)) {
-                    consumer.seekToBeginning(partitions);
-                }
-                int count = consumer.poll(POLL).count();
-                unread.addAndGet(-count);
-                return count;
-            });
+            consumer.seekToBeginning(partitions);
+            Callable<Integer> poll = () -> consumer.poll(POLL).count();
+            round(warmUpSeconds, BACKLOG_RECORDS / 4, () -> {}, poll);
+            result = round(measuredSeconds, BACKLOG_RECORDS * 2 / 3, () -> {}, poll);
         }
     }
 
@@ -218,15 +214,15 @@ public final class Jobs {
 
     /** A step returns how many operations it has done. */
     private void measure(Runnable finish, Callable<Integer> step) throws Exception {
-        round(warmUpSeconds, finish, step);
-        result = round(measuredSeconds, finish, step);
+        round(warmUpSeconds, Long.MAX_VALUE, finish, step);
+        result = round(measuredSeconds, Long.MAX_VALUE, finish, step);
     }
 
-    private String round(double seconds, Runnable finish, Callable<Integer> step) throws Exception {
+    private String round(double seconds, long most, Runnable finish, Callable<Integer> step) throws Exception {
         long cpuBefore = brokerCpuNanos();
         long start = System.nanoTime();
         long count = 0;
-        while (count == 0 || System.nanoTime() - start < seconds * 1e9) {
+        while (count == 0 || (count < most && System.nanoTime() - start < seconds * 1e9)) {
             count += step.call();
         }
         finish.run();

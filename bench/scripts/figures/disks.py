@@ -1,4 +1,4 @@
-"""Disks that the machine does not have: a small cloud volume, and other file systems. Both need root."""
+"""Disks that the machine does not have: a small cloud volume, other file systems, and one in memory. All need root."""
 
 import os
 import subprocess
@@ -8,6 +8,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from launcher import START, run, until
+from peers import FLUSH
 
 from . import machine
 
@@ -72,6 +73,23 @@ def loop_mounted(file_system: str, folder: Path, image_bytes: int = IMAGE_BYTES)
         stack.callback(run, ["losetup", "--detach", device], START)
         run([*MKFS[file_system], device], START)
         run(["mount", device, root], START)
+        stack.callback(unmount, root)
+        yield root
+
+
+@contextmanager
+def in_memory(size: int) -> Iterator[Path]:
+    """Yields the root of a new XFS whose disk is as fast as a copy, and has no other users."""
+    with ExitStack() as stack:
+        place = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        run(["mount", "-t", "tmpfs", "-o", f"size={2 * size}", "tmpfs", place], START)
+        stack.callback(unmount, place)
+        image, root = place / "image", place / "root"
+        root.mkdir()
+        # A virtual machine's first touch of a page is slow.
+        run(["dd", "if=/dev/zero", f"of={image}", "bs=1M", f"count={size >> 20}"], FLUSH)
+        run([*MKFS["XFS"], "-K", image], START)
+        run(["mount", "-o", "loop", image, root], START)
         stack.callback(unmount, root)
         yield root
 

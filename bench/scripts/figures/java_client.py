@@ -15,15 +15,15 @@ from . import machine
 PARTITIONS, RECORD_BYTES = 100, 1000
 FULL_SPEED = 0
 # Of all replicas together. A load on a fast disk ends early rather than write more.
-MAX_BYTES = 7 * 10**9
+MAX_BYTES = 20 * 10**9
 # Seconds that a load may take beyond its own time.
 PATIENCE = 120
 
 # The jobs of Jobs.java, and what each counts. The last one keeps a broker busy with deletions.
 JOBS = {
     "bulk": "records of 1 KiB in batches of 256 KiB",
-    "backlog": "records read from a backlog of 1 GiB",
-    "seeks": "seeks in that backlog",
+    "backlog": "records read from a backlog of 2 GiB, for the first time",
+    "seeks": "seeks in such a backlog",
     "fanout": "deliveries of 5,000 records/s to ten consumers",
     "lz4": "keyed JSON records with lz4",
     "zstd": "keyed JSON records with zstd",

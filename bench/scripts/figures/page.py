@@ -25,18 +25,19 @@ LEAST_LOSS = 0.05
 def write(figures: Json, output: Path) -> Path:
     """The charts go into `output`, and the page beside that folder."""
     sections, losses = {}, []
+    builds: dict[str, list[str]] = {}
     for name, arrange in TABLES.items():
         section = figures["sections"].get(name, {"runs": []})
         tables = [it for it in arrange(section["runs"]) if it.rows]
         parts = [f"{it.capitalize()}: {section[it]}" for it in ("skipped", "failed") if it in section]
         sections[name] = "\n\n".join([*parts, *shown(name, tables, output)]) or "Not measured on this build."
+        if "build" in section:
+            builds.setdefault(f"`{section['build']}` on {section['date']}", []).append(f"`{name}`")
         losses += [loss for table in tables for loss in losses_in(table)]
-    dates = sorted({it["date"] for it in figures["sections"].values()})
     page = Template(Path(__file__).with_suffix(".template").read_text()).substitute(
         {**figures["machine"], **sections, **figures["options"]},
         job_seconds=f"{figures['options']['seconds'] / 2:g}",
-        build=figures["build"],
-        dates=" and ".join(dates),
+        builds="\n".join(f"- {build}: {', '.join(names)}" for build, names in builds.items()),
         versions=", ".join(f"{name.capitalize()} {it}" for name, it in figures["versions"].items()),
         worst_p99=worst_p99(figures["sections"].get("java", {}).get("runs", [])),
         least_loss=f"{100 * LEAST_LOSS:.0f} %",

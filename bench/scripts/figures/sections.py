@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 import peers
 from clusters import Corelog
-from launcher import Failed
+from launcher import Failed, run
 from peers import BROKER_CORE, PEERS, Broker
 from samples import Json, Sample
 
@@ -29,6 +29,10 @@ SHARDS_ON_A_VOLUME = (1, 8)
 # Records a second, on several shards and on three replicas.
 MODERATE_RATE = 10_000
 WARM_UP_RATE = 20_000
+MINUTE_RATE = 30_000
+# Kafka is warm once its CPU time for a record has fallen by less than this in two such loads together.
+LEAST_FALL, WARM_UP_LOAD_SECONDS, MOST_WARM_UP_LOADS = 0.03, 20, 30
+MEMORY_DISK_BYTES = 8 << 30
 # As peers.py sets up Kafka: a group starts at once, and deleted files go before the next load.
 SETTINGS = (
     "group.initial.rebalance.delay.ms=0",
@@ -91,8 +95,17 @@ class Rig:
             self.client()
             serving = peers.serving(PEERS["kafka"], self.install("kafka"), "", self.folder)
             self._kafka = broker = self._kafka_stack.enter_context(serving)
-            self.warm_up(Target(broker.address, broker.cpu_seconds, self.folder), None, self.options.jvm_warm_up)
+            target = Target(broker.address, broker.cpu_seconds, self.folder)
+            self.warm_up(target, None, self.options.jvm_warm_up)
+            self._load_until_warm(target)
         return self._kafka
+
+    def _load_until_warm(self, target: Target) -> None:
+        costs: list[float] = []
+        while len(costs) < 3 or min(costs[-2:]) < (1 - LEAST_FALL) * min(costs[:-2]):
+            if len(costs) == MOST_WARM_UP_LOADS:
+                raise Failed(f"Kafka's CPU time still falls after {len(costs)} loads: {costs}")
+            costs.append(self.client().load(target, None, WARM_UP_RATE, 1, WARM_UP_LOAD_SECONDS)["broker_cpu_s_per_gb"])
 
     def stop_kafka(self) -> None:
         self._kafka_stack.close()
@@ -132,9 +145,52 @@ def require_cloud_volume() -> None:
         raise Skipped("it needs root, and the I/O controller of cgroups")
 
 
+def require_loop_devices() -> None:
+    require_programs("losetup", *(command[0] for command in disks.MKFS.values()))
+    if not os.access("/dev/loop-control", os.W_OK):
+        raise Skipped("it needs root, and loop devices")
+
+
 def in_turn(sides: Sequence[T], number: int) -> Sequence[T]:
     """A B C, then C B A, so that a machine that drifts favours no side."""
     return sides[::-1] if number % 2 else sides
+
+
+def native_load(rig: Rig, folder: Path, workload: str, record_size: str) -> Json:
+    """corelog-bench's embedded broker and its clients get a core each."""
+    file = rig.folder / "report.json"
+    command = [rig.options.binaries / "corelog-bench", "--workload", workload, "--record-size", record_size]
+    command += ["--partitions=4", "--durability=sync", "--data-dir", folder, "--output", file]
+    if workload == "full-speed":
+        command += ["--duration", str(rig.options.long_seconds)]
+    run(command, 300 + 5 * rig.options.long_seconds)
+    report = json.loads(file.read_text())
+    row = report["throughput" if workload == "consume" else "sustained"][-1]
+    return {
+        "workload": workload,
+        "record_bytes": report["workloads"][0]["settings"]["record_bytes"],
+        "mb_per_s": row["mb_per_s"],
+        "records_per_s": row["records_per_s"],
+        "ceiling_mb_per_s": row["ceiling"]["mb_per_s"],
+        "ceiling_percent": 100 * row["ceiling"]["share"],
+        "steal_percent": 100 * report["steal"],
+    }
+
+
+def native(rig: Rig) -> Iterator[Json]:
+    require_loop_devices()
+    with disks.in_memory(MEMORY_DISK_BYTES) as folder:
+        for workload, record_size in product(("full-speed", "consume"), ("1KiB", "100B")):
+            yield rig.once(native_load, rig, folder, workload, record_size)
+
+
+def minute(rig: Rig) -> Iterator[Json]:
+    broker, options = rig.kafka(), rig.options
+    with rig.corelog(rig.folder) as corelog:
+        sides = [("Kafka", Target(broker.address, broker.cpu_seconds, rig.folder), None), ("Corelog", corelog, "sync")]
+        for rate, (name, target, durability) in product((MINUTE_RATE, FULL_SPEED), sides):
+            figures = rig.once(rig.client().load, target, durability, rate, options.warm_up, options.long_seconds)
+            yield {"broker": name, "durability": durability, **figures}
 
 
 def java(rig: Rig) -> Iterator[Json]:
@@ -147,10 +203,10 @@ def java(rig: Rig) -> Iterator[Json]:
             behind: set[str | None] = set()
             for rate, (name, target, durability) in product([*rig.options.rate, FULL_SPEED], in_turn(sides, number)):
                 if rate == FULL_SPEED or durability not in behind:
-                    run = {"broker": name, "durability": durability, **rig.load(target, durability, rate)}
-                    if not is_held(run):
+                    figures = {"broker": name, "durability": durability, **rig.load(target, durability, rate)}
+                    if not is_held(figures):
                         behind.add(durability)
-                    yield run
+                    yield figures
 
 
 def jobs(rig: Rig) -> Iterator[Json]:
@@ -212,9 +268,7 @@ def volume(rig: Rig) -> Iterator[Json]:
 
 def xfs(rig: Rig) -> Iterator[Json]:
     require_cloud_volume()
-    require_programs("losetup", *(command[0] for command in disks.MKFS.values()))
-    if not os.access("/dev/loop-control", os.W_OK):
-        raise Skipped("it needs root, and loop devices")
+    require_loop_devices()
     rig.client()
     for file_system in disks.MKFS:
         with disks.loop_mounted(file_system, rig.options.folder) as root:
@@ -259,5 +313,5 @@ def redis(rig: Rig) -> Iterator[Json]:
 
 
 SECTIONS: dict[str, Callable[[Rig], Iterator[Json]]] = {
-    section.__name__: section for section in (java, jobs, shards, replicas, volume, xfs, redis)
+    section.__name__: section for section in (native, minute, java, jobs, shards, replicas, volume, xfs, redis)
 }

@@ -103,6 +103,20 @@ def java(runs: list[Json]) -> list[Table]:
     return by_rate(runs, side, [P50, P99, BROKER_CPU], [THROUGHPUT, CLIENT_CPU, BROKER_CPU])
 
 
+def native(runs: list[Json]) -> list[Table]:
+    def label(run: Json) -> str:
+        activity = "reading a backlog" if run["workload"] == "consume" else "producing"
+        return f"{activity}, records of {run['record_bytes']:,} bytes"
+
+    columns = [THROUGHPUT, Column("throughput", "records/s", "records_per_s")]
+    columns += [Column("ceiling", "MB/s", "ceiling_mb_per_s"), Column("share of the ceiling", "%", "ceiling_percent")]
+    return [arranged("full speed, `sync`", columns, runs, label)]
+
+
+def minute(runs: list[Json]) -> list[Table]:
+    return java(runs)
+
+
 def jobs(runs: list[Json]) -> list[Table]:
     columns = [Column("throughput", "a second", "per_s"), Column("broker's CPU", "µs each", "broker_cpu_us_each", 2)]
     return [arranged(what, columns, [run for run in runs if run["job"] == job], side) for job, what in JOBS.items()]
@@ -143,5 +157,5 @@ def redis(runs: list[Json]) -> list[Table]:
 
 
 TABLES: dict[str, Callable[[list[Json]], list[Table]]] = {
-    section.__name__: section for section in (java, jobs, shards, replicas, volume, xfs, redis)
+    section.__name__: section for section in (native, minute, java, jobs, shards, replicas, volume, xfs, redis)
 }
