@@ -4,7 +4,8 @@
 `corelog-bench` produces records to four partitions and reads them back, while callgrind runs it and
 the broker. The load test's counts are of all its threads, with the client library and the CRCs. The
 broker's check is the code that validates a batch; its CRC is counted apart. Neither count has the
-kernel. Exits with 1 if a count of the last build exceeds its limit. Needs Valgrind 3.23 or later.
+kernel. Exits with 1 if a count of the last build exceeds its limit. A Valgrind older than 3.23
+needs `.ci/without_io_uring.py`.
 """
 
 import argparse
