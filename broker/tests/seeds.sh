@@ -16,7 +16,7 @@
 # - `a_cluster_looks_after`, `automation_does_no_harm`: automatic balancing
 # - `finite_disks`: full disks
 # - `tiered_topics_keep`, `a_bucket_keeps`: tiered storage, lost objects, cloned clusters
-# - `a_mirror_holds`: mirrors, with two copiers and promotions
+# - `a_mirror_holds`: mirrors, with two copiers, promotions and reversals
 # - `a_share_group_keeps`, `share_groups::scripted`, `share_groups::operations`: share groups
 # - `exactly_once::every_transaction`: transactions
 # - `moves_between_shards`: several of these workloads, with partitions that move and crashes at each step

@@ -45,8 +45,8 @@ pub use corelog_protocol::native::{
     UnmetRule,
 };
 pub use corelog_protocol::native::{
-    DescribeRemoteLogsResponse as RemoteLogs, DroppedRemoteLog, Mirror, MirrorAppended, NewMirror,
-    RemotePartition, RestoreTopicRequest as RestoreTopic, TieredTopic,
+    DescribeRemoteLogsResponse as RemoteLogs, DroppedRemoteLog, Mirror, MirrorAppended,
+    MirrorReversal, NewMirror, RemotePartition, RestoreTopicRequest as RestoreTopic, TieredTopic,
 };
 pub use groups::{GroupDescription, GroupMember, GroupStandbys};
 pub use mirror_append::MirrorAppend;

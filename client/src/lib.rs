@@ -196,13 +196,13 @@ pub use admin::{
     Election, ElectionKind, FetchedBatches, GroupDescription, GroupKind, GroupMember,
     GroupStandbys, GroupState, GrowingPartition, GrowingTopic, HistogramBucket, ListedGroup,
     ListedShareGroup, ListedTransaction, Metric, MetricHistogram, Mirror, MirrorAppend,
-    MirrorAppended, MorePartitions, MoveResult, NewMirror, NewTopic, NodeDescription, NodeSetting,
-    NodeTrouble, OffsetQuery, PartitionDamage, PartitionDescription, PartitionReplicas, PinChange,
-    PinnedPartitions, ProducerDescription, Quarantine, QuorumMember, Reassignment,
-    RegisteredBroker, RemoteLogs, RemotePartition, ReplicaLog, ReplicaShard, Replicas,
-    RestoreTopic, ShardDescription, ShardMove, ShareGroupDescription, SharePartitionOffset,
-    TieredTopic, TopicDescription, TopicListing, TopicOnDisk, TopicReplicas, TopicSelector,
-    TransactionDescription, TransactionFilter, UnmetRule,
+    MirrorAppended, MirrorReversal, MorePartitions, MoveResult, NewMirror, NewTopic,
+    NodeDescription, NodeSetting, NodeTrouble, OffsetQuery, PartitionDamage, PartitionDescription,
+    PartitionReplicas, PinChange, PinnedPartitions, ProducerDescription, Quarantine, QuorumMember,
+    Reassignment, RegisteredBroker, RemoteLogs, RemotePartition, ReplicaLog, ReplicaShard,
+    Replicas, RestoreTopic, ShardDescription, ShardMove, ShareGroupDescription,
+    SharePartitionOffset, TieredTopic, TopicDescription, TopicListing, TopicOnDisk, TopicReplicas,
+    TopicSelector, TransactionDescription, TransactionFilter, UnmetRule,
 };
 // For corelog-streams.
 #[doc(hidden)]

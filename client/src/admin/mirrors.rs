@@ -1,4 +1,4 @@
-//! Creates, describes and promotes mirrors: read-only topics that copy another cluster's.
+//! Creates, describes, promotes and reverses mirrors: read-only topics that copy another cluster's.
 
 use std::collections::HashMap;
 
@@ -9,7 +9,9 @@ use corelog_protocol::native::{
 use corelog_protocol::{IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicId};
 
 use super::calls::RetrySafety;
-use super::{Admin, AdminError, Mirror, NewMirror, TopicSelector, check_error, missing};
+use super::{
+    Admin, AdminError, Mirror, MirrorReversal, NewMirror, TopicSelector, check_error, missing,
+};
 use crate::error::ConsumeError;
 use crate::leaders::{LeaderOperation, PartitionQuery, PartitionResult, query_leaders};
 use crate::record::TopicPartition;
@@ -80,6 +82,30 @@ impl Admin {
             mirror.ok_or_else(|| missing(ACTION, name))
         });
         Ok(promoted.collect())
+    }
+
+    /// Takes one step of turning topics into mirrors. **The second step deletes records.** A repeat
+    /// succeeds and changes nothing.
+    ///
+    /// # Errors
+    /// The client lacks Alter on the cluster, or `default.api.timeout.ms` expires. Per topic: the
+    /// cluster is below feature level 8, the topic does not exist or is a read-only mirror, the
+    /// first step is missing, or the object store has records that would be removed.
+    pub async fn reverse_mirrors(
+        &self,
+        reversals: &[MirrorReversal],
+        validate_only: bool,
+    ) -> Result<Results, AdminError> {
+        const ACTION: &str = "reversing mirrors";
+        let mut results = Vec::with_capacity(reversals.len());
+        for some in reversals.chunks(CREATED_PER_REQUEST) {
+            let mut request = MirrorsRequest::default();
+            (request.to_reverse, request.validate_only) = (some.to_vec(), validate_only);
+            let names = Vec::from_iter(some.iter().map(|it| it.id.to_string()));
+            let response = self.call(ACTION, &request, RetrySafety::Idempotent).await?;
+            results.extend(results_of(ACTION, &response, &names)?);
+        }
+        Ok(results)
     }
 
     /// Where the copied records end in each partition of `mirrors`, but at least its log start

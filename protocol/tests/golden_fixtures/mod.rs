@@ -572,6 +572,11 @@ fn frames_of_mirrors_keep_their_bytes() {
     use FrameKind::{Request, Response};
     golden("mirrors_request.bin", Request, samples::mirrors_request());
     golden(
+        "mirrors_request_to_reverse.bin",
+        Request,
+        samples::mirrors_request_to_reverse(),
+    );
+    golden(
         "mirrors_response.bin",
         Response,
         samples::mirrors_response(),

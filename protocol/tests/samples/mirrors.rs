@@ -17,6 +17,15 @@ pub(crate) fn mirrors_request() -> MirrorsRequest {
     request
 }
 
+pub(crate) fn mirrors_request_to_reverse() -> MirrorsRequest {
+    let (mut request, mut it) = (MirrorsRequest::default(), MirrorReversal::default());
+    (it.id, it.first_epoch) = (topic_id(), FIRST_EPOCH);
+    (it.source_cluster_id, it.source_topic_id) = ("standby".to_owned(), SOURCE);
+    it.end_offsets = [100, 0].map(Offset::new).into();
+    request.to_reverse = vec![it];
+    request
+}
+
 pub(crate) fn mirrors_response() -> MirrorsResponse {
     let (mut result, mut it) = (MirrorResult::default(), Mirror::default());
     result.error = ErrorCode::TopicAlreadyExists;

@@ -41,8 +41,8 @@ use corelog_metadata::command::{
     Command, DeletedTopic, Drain, Outcome, ProducerIdBlock, TopicError, TopicSelector,
 };
 use corelog_metadata::{
-    FeatureLevels, MIRROR_LEVEL, MetadataImage, MetadataRecord, OFFSETS_TOPIC, SLOTS_LEVEL,
-    TIERING_LEVEL, TRANSACTIONS_TOPIC, TopicImage, is_internal,
+    FeatureLevels, MIRROR_LEVEL, MetadataImage, MetadataRecord, OFFSETS_TOPIC, REVERSAL_LEVEL,
+    SLOTS_LEVEL, TIERING_LEVEL, TRANSACTIONS_TOPIC, TopicImage, is_internal,
 };
 use corelog_protocol::{BrokerId, ErrorCode, ProducerId, TopicId};
 
@@ -189,6 +189,7 @@ pub(super) fn outcome_below_feature_level(
         Command::CreateMirrors { .. } | Command::PromoteMirrors { .. } => {
             image.feature_level >= MIRROR_LEVEL
         }
+        Command::ReverseMirrors { .. } => image.feature_level >= REVERSAL_LEVEL,
         Command::MoveToShards { .. } => image.feature_level >= SLOTS_LEVEL,
         _ => true,
     };
@@ -282,6 +283,10 @@ pub(crate) fn decide(
             topics,
             validate_only,
         } => mirrors::promote(image, topics).discard_records_if(*validate_only),
+        Command::ReverseMirrors {
+            topics,
+            validate_only,
+        } => mirrors::reverse(image, topics, new_id).discard_records_if(*validate_only),
         Command::AllocateProducerIds => allocate_producer_ids(rules, image, new_id),
         Command::RaiseLeaderEpochs { topics } => Decision {
             // A topic may have been deleted meanwhile.

@@ -125,6 +125,7 @@ impl Kind {
         match self {
             Self::BrokerRegistered => 4,
             Self::TopicCreated | Self::PartitionsAdded | Self::PartitionsChanged => 7,
+            Self::MirrorChanged => mirror::REVERSAL_VERSION,
             _ => 1,
         }
     }
@@ -147,6 +148,7 @@ pub fn encode_record(record: &MetadataRecord, out: &mut Vec<u8>) {
         MetadataRecord::TopicCreated { partitions, .. }
         | MetadataRecord::PartitionsAdded { partitions, .. } => version_of_partitions(partitions),
         MetadataRecord::PartitionsChanged { changes, .. } => version_of_changes(changes),
+        MetadataRecord::MirrorChanged { mirror, .. } => mirror::version(mirror),
         _ => kind.newest_version(),
     };
     let length = u32::try_from(out.len() - start - HEADER_BYTES).expect("a record is below 4 GiB");
@@ -461,7 +463,7 @@ fn read_body(
         Kind::RemoteLease => remote::read_lease(body)?.into(),
         Kind::MirrorChanged => MetadataRecord::MirrorChanged {
             id: body.get("topic id")?,
-            mirror: mirror::read(body)?,
+            mirror: mirror::read(version, body)?,
         },
     })
 }

@@ -7,7 +7,9 @@ mod replicas;
 use std::collections::BTreeMap;
 
 use corelog_config::ConfigDescription;
-use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, ProducerId, TopicId};
+use corelog_protocol::{
+    BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId,
+};
 use corelog_security::{Acl, Credentials, SecurityChange};
 use serde::{Deserialize, Serialize};
 
@@ -144,6 +146,11 @@ pub enum Command {
         topics: Vec<TopicSelector>,
         validate_only: bool,
     },
+    /// Needs feature level 8.
+    ReverseMirrors {
+        topics: Vec<MirrorReversal>,
+        validate_only: bool,
+    },
     /// Changes slots. Each broker then moves its replicas by itself. Needs feature level 8.
     MoveToShards {
         partitions: Vec<ShardMove>,
@@ -223,6 +230,15 @@ pub struct NewMirror {
     pub topic: NewTopic,
     pub source: MirrorSource,
     pub first_epoch: LeaderEpoch,
+}
+
+/// One step of a reversal. In the first, the source is the topic itself, and nothing else counts.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct MirrorReversal {
+    pub id: TopicId,
+    pub source: MirrorSource,
+    pub first_epoch: LeaderEpoch,
+    pub end_offsets: Vec<Offset>,
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -307,7 +323,7 @@ pub enum Outcome {
     RemoteLogsRecorded,
     /// The topic's id; zero when the command only validated.
     RestoreTopic(Result<TopicId, TopicError>),
-    /// The id of each mirror that was created or promoted, by this command or an earlier one.
+    /// The id of each mirror that was created, promoted or reversed, by this command or an earlier one.
     Mirrors(Vec<Result<TopicId, TopicError>>),
     MoveToShards(Vec<Result<(), TopicError>>),
 }

@@ -46,6 +46,8 @@ pub(crate) const RING_GROWTH_LEVEL: u16 = 7;
 /// Partitions have slots, and may move between the shards of a running broker. An older build would
 /// replay the journal of a partition's former shard.
 pub const SLOTS_LEVEL: u16 = 8;
+/// A topic may become a mirror, and lose its last records. An older build would keep them.
+pub const REVERSAL_LEVEL: u16 = 8;
 
 /// The inclusive range of feature levels that a node supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

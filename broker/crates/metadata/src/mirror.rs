@@ -8,8 +8,12 @@
 //! | `first` - 1 | offsets that were committed here with one of the source's epochs |
 //! | from `first` | copied batches |
 //! | from `promoted` | batches that were produced here |
+//!
+//! A *reversal* turns a topic into the mirror of its own promoted mirror. The topic first becomes
+//! its own source, which makes it read-only. It then gets the real source, and keeps its batches of
+//! earlier epochs only up to where the two logs agree.
 
-use corelog_protocol::{LeaderEpoch, TopicId};
+use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use serde::{Deserialize, Serialize};
 
 use super::TopicImage;
@@ -19,6 +23,8 @@ use super::TopicImage;
 pub struct Mirror {
     pub source: MirrorSource,
     pub epochs: MirrorEpochs,
+    /// By partition, where a reversal has ended the batches of the epochs below `first`.
+    pub reversed_ends: Vec<Offset>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -63,5 +69,10 @@ impl TopicImage {
     #[inline]
     pub fn mirror_epochs(&self) -> Option<MirrorEpochs> {
         self.mirror.as_ref().map(|it| it.epochs)
+    }
+
+    pub fn reversed_end(&self, partition: PartitionIndex) -> Option<Offset> {
+        let ends = &self.mirror.as_ref()?.reversed_ends;
+        ends.get(partition.get() as usize).copied()
     }
 }

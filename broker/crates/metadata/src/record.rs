@@ -98,7 +98,7 @@ pub enum MetadataRecord {
     Security(SecurityRecord),
     /// Changes what is recorded of the object store.
     Remote(RemoteRecord),
-    /// Makes a new topic a mirror, or promotes one. Raises each partition's leader epoch to
+    /// Makes a topic a mirror, or promotes one. Raises each partition's leader epoch to
     /// [`lowest_current`](crate::MirrorEpochs::lowest_current).
     MirrorChanged { id: TopicId, mirror: Mirror },
 }

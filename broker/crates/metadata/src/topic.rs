@@ -25,7 +25,7 @@ pub struct TopicImage {
     pub(super) has_implicit_min_isr: bool,
     /// By partition index.
     pub partitions: Vec<PartitionImage>,
-    /// Set if the topic was created as a mirror.
+    /// Set if the topic is a mirror, or was one.
     pub mirror: Option<Arc<Mirror>>,
 }
 

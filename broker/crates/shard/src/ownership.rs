@@ -213,6 +213,7 @@ impl ShardOwnership {
             in_sync_replicas: &state.in_sync_replicas,
             is_recovering: state.recovering_since.is_some(),
             mirror: owned.topic.mirror_epochs(),
+            reversed_end: owned.topic.reversed_end(owned.id.partition),
         }
     }
 

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use super::parts::split_payload;
 use super::{NewTopic, OffsetCommitResponse, OffsetCommitTopic, TopicSelector};
 use crate::native::DecodeError;
-use crate::native::table::{fields, same_tables};
+use crate::native::table::{OmitEmptyVec, fields, same_tables};
 use crate::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
 
 fields! {
-    /// Either creates or promotes mirrors. If it names none, it describes all.
+    /// Creates, promotes or reverses mirrors. If it names none, it describes all.
     #[derive(Default)]
     #[non_exhaustive]
     pub struct MirrorsRequest: MirrorsRequestArgs {
@@ -20,6 +20,25 @@ fields! {
         pub to_create: Vec<NewMirror>,
         /// The mirrors to make writable.
         pub to_promote: Vec<TopicSelector>,
+        /// The topics to turn into mirrors.
+        pub to_reverse: Vec<MirrorReversal> as OmitEmptyVec(to_reverse),
+    }
+
+    /// Turns a topic into a mirror of its own promoted mirror, in two steps. The first only makes
+    /// the topic read-only, so that its last records can be saved. The second truncates it.
+    #[derive(Default)]
+    #[non_exhaustive]
+    pub struct MirrorReversal: MirrorReversalArgs {
+        /// The topic's id in this cluster.
+        pub id: TopicId,
+        /// The cluster that has the promoted mirror.
+        pub source_cluster_id: String,
+        /// The promoted mirror's id. The first step gives `id` here, and no other field counts.
+        pub source_topic_id: TopicId,
+        /// As in [`NewMirror`], and above the topic's own leader epochs.
+        pub first_epoch: LeaderEpoch,
+        /// For each partition, the offset from which its records are removed.
+        pub end_offsets: Vec<Offset>,
     }
 
     /// One mirror to create.
@@ -46,7 +65,7 @@ fields! {
         pub mirrors: Vec<Mirror>,
     }
 
-    /// The result of creating or promoting one mirror.
+    /// The result of changing one mirror.
     #[non_exhaustive]
     pub struct MirrorResult: MirrorResultArgs {
         /// The topic's id; zero if it does not exist, or after an error.
@@ -177,6 +196,12 @@ impl From<OffsetCommitResponse> for MirrorOffsetCommitResponse {
 }
 
 impl Mirror {
+    /// Whether the topic is between the two steps of a [`MirrorReversal`]. It is then its own source.
+    #[inline]
+    pub fn is_being_reversed(&self) -> bool {
+        self.source_topic_id == self.id && self.promoted_epoch.is_none()
+    }
+
     /// Whether a committed offset with this leader epoch was copied from the source. One that was
     /// committed in this cluster has no epoch, or at least `first_epoch` - 1.
     #[inline]

@@ -386,6 +386,7 @@ numbers_in_vectors! {
     BrokerId: i32;
     PartitionIndex: i32;
     ProducerId: i64;
+    Offset: i64;
 }
 
 /// Maps enums declared elsewhere to the schema's enums.

@@ -5,7 +5,7 @@ use corelog_metadata::command::{self, Command, NewTopic};
 use corelog_metadata::{MirrorSource, TopicImage};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
-    Mirror, MirrorResult, MirrorsRequest, MirrorsResponse, NewMirror, TopicSelector,
+    Mirror, MirrorResult, MirrorReversal, MirrorsRequest, MirrorsResponse, NewMirror, TopicSelector,
 };
 use corelog_security::Operation;
 use corelog_types::ApiError;
@@ -21,23 +21,33 @@ pub(super) async fn handle(
     request: MirrorsRequest,
 ) -> Result<MirrorsResponse, ApiError> {
     let (mut response, validate_only) = (MirrorsResponse::default(), request.validate_only);
-    let command = match (request.to_create.is_empty(), request.to_promote.is_empty()) {
-        (true, true) => {
+    let lengths = [
+        request.to_create.len(),
+        request.to_promote.len(),
+        request.to_reverse.len(),
+    ];
+    let command = match lengths {
+        [0, 0, 0] => {
             access.check_cluster(Operation::Describe)?;
             let image = access.router().image();
             response.mirrors = image.topics().filter_map(|it| describe(it)).collect();
             return Ok(response);
         }
-        (false, true) => Command::CreateMirrors {
+        [_, 0, 0] => Command::CreateMirrors {
             mirrors: request.to_create.into_iter().map(new_mirror).collect(),
             validate_only,
         },
-        (true, false) => Command::PromoteMirrors {
+        [0, _, 0] => Command::PromoteMirrors {
             topics: request.to_promote.into_iter().map(selector).collect(),
             validate_only,
         },
-        (false, false) => {
-            let message = "a request either creates or promotes mirrors: send two";
+        [0, 0, _] => Command::ReverseMirrors {
+            topics: request.to_reverse.into_iter().map(reversal).collect(),
+            validate_only,
+        },
+        _ => {
+            let message =
+                "a request either creates, promotes or reverses mirrors: send one for each";
             return Err(ApiError::new(ErrorCode::InvalidRequest, message));
         }
     };
@@ -79,6 +89,18 @@ fn new_mirror(new: NewMirror) -> command::NewMirror {
             topic_id: new.source_topic_id,
         },
         first_epoch: new.first_epoch,
+    }
+}
+
+fn reversal(step: MirrorReversal) -> command::MirrorReversal {
+    command::MirrorReversal {
+        id: step.id,
+        source: MirrorSource {
+            cluster_id: step.source_cluster_id,
+            topic_id: step.source_topic_id,
+        },
+        first_epoch: step.first_epoch,
+        end_offsets: step.end_offsets,
     }
 }
 

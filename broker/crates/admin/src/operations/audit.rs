@@ -71,6 +71,16 @@ fn describe(access: &Access, command: &Command) -> Vec<String> {
             TopicSelector::Name(name) => format!("promote mirror `{name}`"),
             TopicSelector::Id(id) => format!("promote mirror `{}`", topic_name(access, *id)),
         }),
+        Command::ReverseMirrors {
+            topics,
+            validate_only: false,
+        } => each(topics, |it| match it.source.topic_id == it.id {
+            true => format!("make topic `{}` read-only", topic_name(access, it.id)),
+            false => format!(
+                "truncate topic `{}` into a mirror",
+                topic_name(access, it.id)
+            ),
+        }),
         Command::DeleteTopics { topics } => each(topics, |it| match it {
             TopicSelector::Name(name) => format!("delete topic `{name}`"),
             TopicSelector::Id(id) => format!("delete topic `{}`", topic_name(access, *id)),

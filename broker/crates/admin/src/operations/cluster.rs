@@ -142,7 +142,7 @@ impl<'a> ClusterAdmin<'a> {
         }
     }
 
-    /// `command` creates or promotes mirrors.
+    /// `command` creates, promotes or reverses mirrors.
     pub(crate) async fn change_mirrors(
         &self,
         command: Command,

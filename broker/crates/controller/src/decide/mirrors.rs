@@ -1,11 +1,14 @@
-//! Creates, grows and promotes mirrors. Both commands can be repeated.
+//! Creates, grows, promotes and reverses mirrors. Each command can be repeated.
 
 use std::collections::HashSet;
 
 use corelog_balance::PlacerInputs;
-use corelog_metadata::command::{MorePartitions, NewMirror, Outcome, TopicError, TopicSelector};
+use corelog_metadata::command::{
+    MirrorReversal, MorePartitions, NewMirror, Outcome, TopicError, TopicSelector,
+};
 use corelog_metadata::{
-    MIRROR_LEVEL, MetadataImage, MetadataRecord, Mirror, MirrorEpochs, TopicImage, is_internal,
+    MIRROR_LEVEL, MetadataImage, MetadataRecord, Mirror, MirrorEpochs, MirrorSource,
+    REVERSAL_LEVEL, TopicImage, is_internal,
 };
 use corelog_protocol::{ErrorCode, LeaderEpoch, TopicId};
 
@@ -49,6 +52,7 @@ pub(super) fn create(
             let mirror = Mirror {
                 source: mirrors[place].source.clone(),
                 epochs: MirrorEpochs { first, promoted },
+                reversed_ends: Vec::new(),
             };
             records.push(MetadataRecord::MirrorChanged { id, mirror });
         }
@@ -100,16 +104,8 @@ fn check(image: &MetadataImage, new: &NewMirror) -> Result<Option<TopicId>, Topi
             "topic `{name}` is the cluster's own, and cannot be a mirror"
         ));
     }
-    if !(1..=CLUSTER_ID_BYTES_MAX).contains(&source.cluster_id.len()) {
-        return invalid(format!(
-            "the source's cluster id must have 1 to {CLUSTER_ID_BYTES_MAX} bytes"
-        ));
-    }
-    let (lowest, epoch) = (MirrorEpochs::FIRST_MIN, new.first_epoch);
-    if epoch < lowest || epoch.get() > LEADER_EPOCH_MAX {
-        return invalid(format!(
-            "a mirror's first leader epoch must be {lowest} to {LEADER_EPOCH_MAX}, not {epoch}"
-        ));
+    if let Err(message) = check_source(source, new.first_epoch, MirrorEpochs::FIRST_MIN) {
+        return invalid(message);
     }
     let Some(topic) = image.topic(name) else {
         return Ok(None);
@@ -130,6 +126,24 @@ fn check(image: &MetadataImage, new: &NewMirror) -> Result<Option<TopicId>, Topi
         ),
     };
     reject(ErrorCode::TopicAlreadyExists, message)
+}
+
+fn check_source(
+    source: &MirrorSource,
+    first_epoch: LeaderEpoch,
+    lowest: LeaderEpoch,
+) -> Result<(), String> {
+    if !(1..=CLUSTER_ID_BYTES_MAX).contains(&source.cluster_id.len()) {
+        return Err(format!(
+            "the source's cluster id must have 1 to {CLUSTER_ID_BYTES_MAX} bytes"
+        ));
+    }
+    if first_epoch < lowest || first_epoch.get() > LEADER_EPOCH_MAX {
+        return Err(format!(
+            "a mirror's first leader epoch must be {lowest} to {LEADER_EPOCH_MAX}, not {first_epoch}"
+        ));
+    }
+    Ok(())
 }
 
 pub(super) fn promote(image: &MetadataImage, topics: &[TopicSelector]) -> Decision {
@@ -157,4 +171,100 @@ fn promotion(topic: &TopicImage) -> Result<Option<MetadataRecord>, TopicError> {
     let highest = epochs.fold(mirror.epochs.first, Ord::max);
     mirror.epochs.promoted = Some(LeaderEpoch::new(highest.get().saturating_add(1)));
     Ok(Some(MetadataRecord::MirrorChanged { id, mirror }))
+}
+
+pub(super) fn reverse(
+    image: &MetadataImage,
+    topics: &[MirrorReversal],
+    new_id: &mut dyn FnMut() -> TopicId,
+) -> Decision {
+    let (mut records, mut named) = (Vec::new(), HashSet::new());
+    let results = topics.iter().map(|step| {
+        let topic = find(image, &TopicSelector::Id(step.id))?;
+        let reject = |code, message| TopicError::named(&topic.name, code, message);
+        require_level(image, REVERSAL_LEVEL, "reversing a mirror")
+            .map_err(|it| reject(ErrorCode::UnsupportedVersion, it))?;
+        let mirror =
+            reversal(image, topic, step).map_err(|it| reject(ErrorCode::InvalidRequest, it))?;
+        let (id, mirror) = (topic.id, mirror.filter(|_| named.insert(topic.id)));
+        records.extend(mirror.map(|mirror| MetadataRecord::MirrorChanged { id, mirror }));
+        Ok(id)
+    });
+    let outcome = Outcome::Mirrors(results.collect());
+    if !records.is_empty() {
+        let start = random_producer_id_start(image, new_id);
+        records.extend(start.map(|next| MetadataRecord::ProducerIdsAllocated { next }));
+    }
+    Decision { records, outcome }
+}
+
+/// What the topic is after `step`. `None` if it has taken that step.
+fn reversal(
+    image: &MetadataImage,
+    topic: &TopicImage,
+    step: &MirrorReversal,
+) -> Result<Option<Mirror>, String> {
+    let name = &topic.name;
+    if topic.internal {
+        return Err(format!(
+            "topic `{name}` is the cluster's own, and cannot be a mirror"
+        ));
+    }
+    let epochs = topic.partitions.iter().map(|it| it.leader_epoch);
+    // The epoch below the first one marks the offsets that are committed from now on.
+    let lowest = LeaderEpoch::new(epochs.max().unwrap_or_default().get().saturating_add(2));
+    let mirror = |source, first, reversed_ends| Mirror {
+        source,
+        epochs: MirrorEpochs {
+            first,
+            promoted: None,
+        },
+        reversed_ends,
+    };
+    let read_only = topic.mirror.as_ref().filter(|it| it.epochs.is_read_only());
+    match read_only.map(|it| it.source.topic_id) {
+        Some(source) if source == step.source.topic_id => return Ok(None),
+        Some(source) if source == topic.id => {}
+        Some(_) => {
+            return Err(format!(
+                "topic `{name}` is a read-only mirror of another topic"
+            ));
+        }
+        None if step.source.topic_id == topic.id => {
+            let source = MirrorSource {
+                cluster_id: image.cluster_id.to_string(),
+                topic_id: topic.id,
+            };
+            return Ok(Some(mirror(source, lowest, Vec::new())));
+        }
+        None => {
+            return Err(format!(
+                "topic `{name}` is writable: run `corelog mirror reverse` again"
+            ));
+        }
+    }
+    check_source(&step.source, step.first_epoch, lowest)?;
+    let (given, needed) = (step.end_offsets.len(), topic.partitions.len());
+    if given != needed {
+        return Err(format!(
+            "topic `{name}` needs {needed} end offsets, not {given}"
+        ));
+    }
+    for ((index, _), end) in topic.indexed_partitions().zip(&step.end_offsets) {
+        if image
+            .remote
+            .range(topic.id, index)
+            .is_some_and(|it| it.end > *end)
+        {
+            return Err(format!(
+                "the object store has records of {name}-{index} beyond offset {end}, and cannot be \
+                 truncated: once they are saved, delete the topic, so that it is copied anew"
+            ));
+        }
+    }
+    Ok(Some(mirror(
+        step.source.clone(),
+        step.first_epoch,
+        step.end_offsets.clone(),
+    )))
 }

@@ -3,6 +3,10 @@
 use super::*;
 
 fn changed(promoted: Option<i32>) -> MetadataRecord {
+    reversed(promoted, &[])
+}
+
+fn reversed(promoted: Option<i32>, ends: &[i64]) -> MetadataRecord {
     let mirror = Mirror {
         source: MirrorSource {
             cluster_id: "kafka".to_owned(),
@@ -12,6 +16,11 @@ fn changed(promoted: Option<i32>) -> MetadataRecord {
             first: LeaderEpoch::new(1_000_004),
             promoted: promoted.map(LeaderEpoch::new),
         },
+        reversed_ends: ends
+            .iter()
+            .copied()
+            .map(corelog_protocol::Offset::new)
+            .collect(),
     };
     MetadataRecord::MirrorChanged { id: TOPIC, mirror }
 }
@@ -23,6 +32,7 @@ fn records_have_the_bytes_of_the_fixture() {
         vec![
             ("created", changed(None)),
             ("promoted", changed(Some(1_000_009))),
+            ("reversed", reversed(None, &[100, 0])),
         ],
     );
 }

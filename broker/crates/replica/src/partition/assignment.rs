@@ -1,7 +1,7 @@
 //! A partition's leader, ISR and replica set, as the cluster metadata gives them to one replica.
 
 use corelog_metadata::MirrorEpochs;
-use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, RouteHint};
+use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, RouteHint};
 use corelog_types::ApiError;
 
 /// The replicas, ISR and leader of a partition, as in Kafka's LeaderAndIsr.
@@ -22,8 +22,10 @@ pub struct Assignment<'a> {
     pub in_sync_replicas: &'a [BrokerId],
     /// The leader was elected uncleanly, so followers may have to truncate committed records.
     pub is_recovering: bool,
-    /// Set if the topic was created as a mirror.
+    /// Set if the topic is a mirror, or was one.
     pub mirror: Option<MirrorEpochs>,
+    /// Where a reversal has ended the batches from before the mirror's first epoch.
+    pub reversed_end: Option<Offset>,
 }
 
 /// A partition's leader, relative to the local broker.
@@ -49,6 +51,7 @@ impl Assignment<'_> {
             in_sync_replicas: ONLY,
             is_recovering: false,
             mirror: None,
+            reversed_end: None,
         }
     }
 

@@ -59,4 +59,6 @@ canaries! {
     SourceEpochsEndAtStart,
     /// A transaction that is open in a mirror is aborted as hanging.
     MirrorTransactionAborted,
+    /// A reversal leaves the logs as they are.
+    ReversalKeepsRecords,
 }

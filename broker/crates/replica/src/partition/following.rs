@@ -158,6 +158,7 @@ impl PartitionInner {
                     follower.begin();
                     Ok(())
                 })?;
+                self.truncate_for_reversal().await?;
                 if is_planted(Canary::TruncationByHighWatermark) {
                     return self
                         .repair(RepairAction::TruncateTo(self.high_watermark()))

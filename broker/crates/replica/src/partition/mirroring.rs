@@ -128,7 +128,8 @@ impl PartitionInner {
         if range.deleted_end > from {
             self.abort_deleted_transactions(&mut batches);
         }
-        let has_predecessor = self.mirror.get().is_some_and(|it| it.first < epoch);
+        let has_predecessor = self.mirror.get().is_some_and(|it| it.first < epoch)
+            || self.reversed_end.get().is_some();
         if has_predecessor && self.with_leader_epochs(|it| it.last_record_epoch()) != Some(epoch) {
             batches.begin_epoch();
         }

@@ -12,6 +12,7 @@
 //! | `appending`, `log_validator`, `record_validator`, `producers` | Produce: validation and deduplication |
 //! | `verification`, `transactions` | transaction verification |
 //! | `mirroring`, `mirror_batches` | MirrorAppend: another cluster's batches |
+//! | `reversal` | truncation when a topic becomes a mirror |
 //! | `reading`, `fetch_handle` | Fetch and ListOffsets |
 //! | `record_locations`, `rereading` | the records that a waiting response has released |
 //! | `roles` | transitions between leader and follower |
@@ -64,6 +65,7 @@ mod reply;
 mod request;
 mod rereading;
 mod retention;
+mod reversal;
 mod rewriting;
 mod roles;
 mod shard_move;
@@ -201,6 +203,7 @@ struct PartitionInner {
     this: Weak<PartitionInner>,
     retention: Cell<RetentionRules>,
     mirror: Cell<Option<MirrorEpochs>>,
+    reversed_end: Cell<Option<Offset>>,
     /// `None` unless the topic has a remote log.
     tier: RefCell<Option<Box<Tier>>>,
     verifications: RefCell<VerificationStates<verification::VerificationWaiter>>,
@@ -208,7 +211,7 @@ struct PartitionInner {
     appending_bytes: Cell<usize>,
     /// A new leader epoch is waiting for that write to finish.
     epoch_start_pending: Cell<bool>,
-    /// The writer's next work is to move a new leader's log to the end of the remote one.
+    /// The writer's next work is to move the end of a new leader's log.
     must_start_anew: Cell<bool>,
     /// When the writer began its latest work, if that is a produce at acks=0.
     acks_zero_write_began: Cell<Option<Instant>>,
@@ -282,6 +285,7 @@ impl Partition {
             shard_log,
             retention: Cell::new(retention),
             mirror: Cell::new(assignment.mirror),
+            reversed_end: Cell::new(assignment.reversed_end),
             tier: RefCell::default(),
             mailbox: Mailbox::new(mailbox_capacity),
             verifications: RefCell::default(),

@@ -30,6 +30,7 @@ impl Partition {
         }
         inner.retention.set(RetentionRules::from(config));
         inner.mirror.set(assignment.mirror);
+        inner.reversed_end.set(assignment.reversed_end);
         let mut completions = PartitionCompletions::default();
         let change = {
             let mut replica = inner.replica.borrow_mut();
@@ -114,12 +115,14 @@ impl PartitionInner {
     /// Begins the leader's epoch, or defers that until the write in progress finishes. No I/O.
     pub(super) fn begin_epoch(&self) {
         self.epoch_start_pending.set(self.is_writing.get());
-        if !self.is_writing.get() && self.remote_end_to_start_at().is_some() {
+        let must_truncate = self.end_to_truncate_to().is_some();
+        let is_due = must_truncate && self.replica.borrow().check_leads().is_ok();
+        if !self.is_writing.get() && (is_due || self.remote_end_to_start_at().is_some()) {
             return self.start_anew_first();
         }
         let mut replica = self.replica.borrow_mut();
-        // A closed replica may have failed to move its log to the end of the remote one.
-        let may_begin = replica.closed().is_none() || replica.remote().is_none();
+        // A closed replica may have failed to move the end of its log.
+        let may_begin = replica.closed().is_none() || replica.remote().is_none() && !must_truncate;
         if replica.leads() && !self.is_writing.get() && may_begin {
             self.log.note_epoch(replica.leader_epoch());
             let offsets = log_offsets(&self.log, replica.durability());

@@ -52,7 +52,7 @@ enum Work {
     Append(WaitingAppend),
     Produce(QueuedProduce),
     FollowerCommand(QueuedFollowerCommand),
-    StartAtRemoteEnd,
+    MoveLogEnd,
 }
 
 impl TurnHook for PartitionInner {
@@ -133,7 +133,7 @@ impl PartitionInner {
         }
     }
 
-    /// Has the writer move the log to the end of the remote one, before all other work.
+    /// Has the writer move the end of a new leader's log, before all other work.
     pub(super) fn start_anew_first(&self) {
         self.must_start_anew.set(true);
         if !self.tasks.has_writer.get() && !self.tasks.appends_ended.get() {
@@ -160,19 +160,19 @@ impl PartitionInner {
         let is_acks_zero = match work {
             Work::Append(waiting) => waiting.acks() == Acks::None,
             Work::Produce(produce) => produce.command.acks == Acks::None,
-            Work::FollowerCommand(_) | Work::StartAtRemoteEnd => false,
+            Work::FollowerCommand(_) | Work::MoveLogEnd => false,
         };
         self.acks_zero_write_began.set(is_acks_zero.then(now));
         self.appending_bytes.set(match work {
             Work::Append(waiting) => waiting.bytes(),
             Work::Produce(produce) => produce.command.batches.len(),
-            Work::FollowerCommand(_) | Work::StartAtRemoteEnd => 0,
+            Work::FollowerCommand(_) | Work::MoveLogEnd => 0,
         });
     }
 
     fn next_work(&self) -> Option<Work> {
         if self.must_start_anew.take() {
-            return Some(Work::StartAtRemoteEnd);
+            return Some(Work::MoveLogEnd);
         }
         let produce = self.takes_produces().then(|| self.mailbox.pop()).flatten();
         let command = || {
@@ -258,7 +258,10 @@ async fn write_in_order(inner: Rc<PartitionInner>, mut first: Option<Work>) {
             Work::Append(waiting) => Box::pin(finish_append(&inner, waiting)).await,
             Work::Produce(produce) => Box::pin(append_queued(&inner, produce)).await,
             Work::FollowerCommand(command) => Box::pin(run_follower_command(&inner, command)).await,
-            Work::StartAtRemoteEnd => Box::pin(inner.start_at_remote_end()).await,
+            Work::MoveLogEnd => {
+                Box::pin(inner.truncate_before_leading()).await;
+                Box::pin(inner.start_at_remote_end()).await;
+            }
         }
         // Notify now, so that replication starts before the local fsync.
         inner.change_notifier.notify_waiters();

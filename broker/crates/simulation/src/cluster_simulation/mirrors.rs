@@ -1,8 +1,9 @@
 //! Two copiers fill [mirrors](super::clients::mirror) under random faults, while the source appends,
-//! compacts and deletes, and an operator promotes. Some seeds have a tiered mirror or full disks.
+//! compacts and deletes, and an operator promotes and reverses. Some seeds have a tiered mirror or full disks.
 //!
 //! - No offset holds other records than the source's, and none that the source keeps is missing.
 //! - Nothing is produced before the promotion, and nothing is copied after it.
+//! - A reversal removes all produced records, from every replica.
 //! - A consumer continues with the source's leader epoch, and a group is never set back.
 
 use std::cell::RefCell;
@@ -38,6 +39,7 @@ const COVERAGE: &[&str] = &[
     "produces under faults",
     "promotions under faults",
     "reassignments",
+    "reversals under faults",
     "tiered mirrors",
 ];
 
@@ -66,6 +68,7 @@ caught! {
     source_epochs_that_end_early_are_caught: partition::SourceEpochsEndAtStart, "a consumer back";
     producer_ids_from_zero_are_caught: corelog_controller::MirrorKeepsProducerIds, "OutOfOrder";
     an_abort_in_a_mirror_is_caught: partition::MirrorTransactionAborted, "other bytes";
+    a_reversal_that_keeps_records_is_caught: partition::ReversalKeepsRecords, "after its reversal";
     an_overwritten_group_is_caught: coordinator::MovedGroupOverwritten, "is set back";
 }
 

@@ -59,6 +59,7 @@ impl Metadata {
             replicas: &self.replicas,
             min_in_sync: self.minimum,
             mirror: None,
+            reversed_end: None,
             in_sync_replicas: &self.in_sync,
             is_recovering: self.is_recovering,
         }

@@ -1,7 +1,8 @@
-//! Creating, growing and promoting mirrors.
+//! Creating, growing, promoting and reversing mirrors.
 
-use corelog_metadata::MirrorSource;
-use corelog_metadata::command::NewMirror;
+use corelog_metadata::command::{MirrorReversal, NewMirror};
+use corelog_metadata::{MirrorSource, REVERSAL_LEVEL};
+use corelog_protocol::Offset;
 
 use super::fixture::Fixture;
 use super::*;
@@ -104,4 +105,53 @@ fn a_rejected_command_changes_nothing() {
     }
     assert_eq!(fixture.promote("t"), Err(InvalidRequest));
     assert_eq!(fixture.image.offset, offset);
+}
+
+#[test]
+fn a_topic_is_truncated_only_after_it_became_read_only_and_only_once() {
+    use ErrorCode::{InvalidRequest, UnsupportedVersion};
+    let mut fixture = Fixture::for_mirrors();
+    let topic = fixture.image.topic("t").unwrap();
+    let (id, source, count) = (
+        topic.id,
+        TopicId::from_bytes([7; 16]),
+        topic.partitions.len(),
+    );
+    let step = |fixture: &mut Fixture, topic_id, first_epoch, ends: &[i64]| {
+        let topics = vec![MirrorReversal {
+            id,
+            source: MirrorSource {
+                cluster_id: "standby".to_owned(),
+                topic_id,
+            },
+            first_epoch: LeaderEpoch::new(first_epoch),
+            end_offsets: ends.iter().copied().map(Offset::new).collect(),
+        }];
+        fixture.change_mirror(&Command::ReverseMirrors {
+            topics,
+            validate_only: false,
+        })
+    };
+    let ends = vec![70; count];
+    assert_eq!(step(&mut fixture, id, 0, &[]), Err(UnsupportedVersion));
+    fixture.apply(&[MetadataRecord::FeatureLevelRaised {
+        level: REVERSAL_LEVEL,
+    }]);
+    assert_eq!(step(&mut fixture, source, 100, &ends), Err(InvalidRequest));
+    assert_eq!(step(&mut fixture, id, 0, &[]), Ok(id));
+    assert_eq!(step(&mut fixture, id, 0, &[]), Ok(id));
+    assert_eq!(
+        step(&mut fixture, source, 100, &ends[1..]),
+        Err(InvalidRequest)
+    );
+    assert_eq!(step(&mut fixture, source, 2, &ends), Err(InvalidRequest));
+    assert_eq!(step(&mut fixture, source, 100, &ends), Ok(id));
+
+    let offset = fixture.image.offset;
+    assert_eq!(step(&mut fixture, source, 200, &vec![0; count]), Ok(id));
+    assert_eq!(step(&mut fixture, id, 0, &[]), Err(InvalidRequest));
+    assert_eq!(fixture.image.offset, offset, "late repeats change nothing");
+    assert_eq!(fixture.promote("t"), Ok(id));
+    let mirror = fixture.image.topic("t").unwrap().mirror.clone().unwrap();
+    assert_eq!(mirror.reversed_ends, vec![Offset::new(70); count]);
 }

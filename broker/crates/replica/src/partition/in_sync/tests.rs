@@ -58,6 +58,7 @@ impl Fixture {
             in_sync_replicas: &ALL[..members],
             is_recovering: false,
             mirror: None,
+            reversed_end: None,
         };
         self.in_sync.update(&assignment);
     }

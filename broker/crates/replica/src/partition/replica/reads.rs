@@ -72,7 +72,7 @@ impl<P> Replica<P> {
     ) -> Result<ReadDecision, ApiError> {
         self.check_leads()?;
         self.check_leader_epoch(request.leader_epoch)?;
-        self.check_continues_remote_log()?;
+        self.check_log_end_settled()?;
         self.bound_read(request, end_of_epoch)
     }
 
@@ -147,7 +147,7 @@ impl<P> Replica<P> {
     ) -> Result<Offset, ApiError> {
         self.check_leads()?;
         self.check_leader_epoch(leader_epoch)?;
-        self.check_continues_remote_log()?;
+        self.check_log_end_settled()?;
         Ok(self.offsets().read_end(isolation))
     }
 
@@ -186,7 +186,7 @@ impl<P> Replica<P> {
     ) -> Result<Offset, ApiError> {
         self.check_leads()?;
         self.check_leader_epoch(leader_epoch)?;
-        self.check_continues_remote_log()?;
+        self.check_log_end_settled()?;
         if self.leads_mirror() {
             return Err(ApiError::new(
                 ErrorCode::PolicyViolation,

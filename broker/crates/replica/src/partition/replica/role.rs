@@ -90,7 +90,11 @@ impl<P> Replica<P> {
         let is_same_epoch = assignment.leader_epoch == self.leader_epoch;
         let is_next_epoch =
             self.leader_epoch.get().checked_add(1) == Some(assignment.leader_epoch.get());
-        let stays_alone = self.is_single_replica && assignment.is_single_replica();
+        let becomes_mirror = assignment
+            .mirror
+            .is_some_and(|it| self.leader_epoch < it.first);
+        let stays_alone =
+            self.is_single_replica && assignment.is_single_replica() && !becomes_mirror;
         let is_to_lead = assignment.leader == Leader::This;
         (self.leader_epoch, self.is_single_replica) =
             (assignment.leader_epoch, assignment.is_single_replica());

@@ -43,10 +43,10 @@ impl<P> Replica<P> {
         }
     }
 
-    /// Fails while a new leader's log may still be moved to the end of the remote one. Until then,
-    /// a valid offset could seem to be out of range.
-    pub(super) fn check_continues_remote_log(&self) -> Result<(), ApiError> {
-        match self.remote.is_none() || self.knows_its_log_end() {
+    /// Fails while a new leader's log may still be moved to the end of the remote one, or be
+    /// truncated for a reversal. Until then, a valid offset could seem to be out of range.
+    pub(super) fn check_log_end_settled(&self) -> Result<(), ApiError> {
+        match self.knows_its_log_end() || self.remote.is_none() && !self.leads_mirror() {
             true => Ok(()),
             false => Err(ApiError::new(
                 ErrorCode::NotLeaderOrFollower,

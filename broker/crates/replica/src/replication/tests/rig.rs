@@ -353,6 +353,7 @@ fn assignment(broker: BrokerId, leader: Leader, roles: Roles) -> Assignment<'sta
         in_sync_replicas: roles.in_sync,
         is_recovering: false,
         mirror: None,
+        reversed_end: None,
     }
 }
 

@@ -122,6 +122,16 @@ impl Partition {
         if let Some(since) = state.recovering_since {
             self.recoveries.insert(state.leader_epoch, since);
         }
+        // A reversal removes committed records, as an unclean election does.
+        if let Some(first) = topic
+            .mirror
+            .as_ref()
+            .filter(|it| !it.reversed_ends.is_empty())
+            .map(|it| it.epochs.first)
+        {
+            self.recoveries.entry(first).or_insert(first);
+            self.may_be_unclean = true;
+        }
         if state.is_leader_transferred {
             self.transferred_epochs.insert(state.leader_epoch);
         }

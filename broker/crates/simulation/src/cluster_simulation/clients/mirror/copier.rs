@@ -21,8 +21,13 @@ pub(super) async fn copy_records(mirrors: Rc<Mirrors>, mut client: Client, topic
     loop {
         let id = any(mirrors.partitions().into_iter().filter(|it| it.0 == topic)).unwrap();
         let (end, most) = (ends.entry(id).or_default(), pick(&[0, 1, 5, 50, 50]));
-        if append(&mirrors, &mut client, id, end, most).await == Some(ErrorCode::OffsetOutOfRange) {
-            append(&mirrors, &mut client, id, end, most).await;
+        for _ in 0..2 {
+            if mirrors.is_being_reversed(topic)
+                || append(&mirrors, &mut client, id, end, most).await
+                    != Some(ErrorCode::OffsetOutOfRange)
+            {
+                break;
+            }
         }
         pause(1..150).await;
     }
@@ -97,7 +102,10 @@ async fn append(
         ErrorCode::None if entry.source_start > *end => "appends behind the source's start",
         ErrorCode::None => "appends",
         ErrorCode::OffsetOutOfRange => "appends at another end",
-        ErrorCode::PolicyViolation if mirrors.promoted_epoch(id).is_some() => {
+        ErrorCode::PolicyViolation
+            if mirrors.promoted_epoch(id).is_some()
+                || mirrors.reversals.borrow().contains_key(&id.0) =>
+        {
             "appends after a promotion"
         }
         // The new leader had no record, and its log start offset lies inside a batch.

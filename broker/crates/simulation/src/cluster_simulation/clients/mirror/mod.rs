@@ -8,8 +8,10 @@ mod users;
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 
-use corelog_protocol::native::NewTopic;
+use corelog_metadata::TopicImage;
+use corelog_protocol::native::{MirrorReversal, NewTopic};
 use corelog_protocol::{LeaderEpoch, TopicId};
 use corelog_runtime::{Task, spawn};
 
@@ -31,6 +33,8 @@ pub(in super::super) struct Mirrors {
     /// The group's offset in the source, and the least that it may have here.
     source_offset: Cell<i64>,
     least_offset: Cell<Option<i64>>,
+    /// The last step of each topic's only reversal, and the epoch in which it was promoted before.
+    reversals: RefCell<BTreeMap<TopicId, (LeaderEpoch, MirrorReversal)>>,
 }
 
 impl Mirrors {
@@ -41,6 +45,7 @@ impl Mirrors {
             sources: RefCell::default(),
             source_offset: Cell::new(0),
             least_offset: Cell::new(None),
+            reversals: RefCell::default(),
         })
     }
 
@@ -68,6 +73,10 @@ impl Mirrors {
     pub(in super::super) async fn finish(&self, waits_for: &RefCell<String>) {
         let (cluster, client) = (&self.cluster, &mut Client::new(&self.cluster));
         inspector::until_healthy(client, waits_for).await;
+        for &id in &self.topics {
+            waits_for.replace("a reversal does not end".to_owned());
+            operator::finish_reversal(self, client, id).await;
+        }
         let partitions = self.partitions();
         for &id in &partitions {
             waits_for.replace(format!("{} does not catch up", self.name(id)));
@@ -108,14 +117,30 @@ impl Mirrors {
         RefMut::map(self.sources.borrow_mut(), |all| all.entry(id).or_default())
     }
 
+    fn image_of(&self, id: TopicId) -> Arc<TopicImage> {
+        let image = self.cluster.model().metadata.newest().unwrap();
+        Arc::clone(image.topic_by_id(id).unwrap())
+    }
+
+    fn is_being_reversed(&self, id: TopicId) -> bool {
+        self.reversals.borrow().contains_key(&id)
+            && self
+                .image_of(id)
+                .mirror
+                .as_ref()
+                .unwrap()
+                .reversed_ends
+                .is_empty()
+    }
+
     fn promoted_epoch(&self, id: PartitionId) -> Option<LeaderEpoch> {
         let image = self.cluster.model().metadata.newest()?;
         image.topic_by_id(id.0)?.mirror_epochs()?.promoted
     }
 
-    /// Whether no leader has lost committed records, as unclean elections and weak durabilities may.
+    /// Whether no leader has lost committed records, as reversals, unclean elections and weak durabilities may.
     fn is_lossless(&self, id: PartitionId) -> bool {
-        self.cluster.model().breaks(id) == 0
+        self.cluster.model().breaks(id) == 0 && !self.reversals.borrow().contains_key(&id.0)
     }
 
     fn name(&self, id: PartitionId) -> String {

@@ -1,25 +1,29 @@
-//! Creates, grows and promotes mirrors, and takes their open transactions for hanging ones.
+//! Creates, grows, promotes and reverses mirrors, and takes their open transactions for hanging ones.
 
 use std::rc::Rc;
 
 use corelog_protocol::native::{
-    AbortTransactionRequest, AbortTransactionResponse, MirrorsRequest, MirrorsResponse, NewMirror,
-    NewTopic, TopicSelector,
+    AbortTransactionRequest, AbortTransactionResponse, MirrorReversal, MirrorsRequest,
+    MirrorsResponse, NewMirror, NewTopic, TopicSelector,
 };
-use corelog_protocol::{ErrorCode, ProducerEpoch, TopicId};
+use corelog_protocol::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, TopicId};
 
 use super::super::admin;
 use super::super::client::{Client, Target, UNLIMITED_TRIES};
-use super::source::TRANSACTIONAL;
-use super::{FIRST_EPOCH, Mirrors};
+use super::source::{SOURCE_EPOCH, TRANSACTIONAL};
+use super::{FIRST_EPOCH, Mirrors, users};
 use crate::cluster_simulation::model::PartitionId;
-use crate::cluster_simulation::random::{draw, pause, pick};
+use crate::cluster_simulation::random::{draw, once_in, pause, pick};
 
 pub(super) async fn run(mirrors: Rc<Mirrors>, mut client: Client) {
     loop {
         pause(50..400).await;
         let id = pick(&mirrors.partitions());
         let (is_done, counted) = match draw(0..4) {
+            _ if mirrors.promoted_epoch(id).is_some() && once_in(2) => (
+                reverse(&mirrors, &mut client, id.0).await,
+                "reversals under faults",
+            ),
             0 => (
                 promote(&mut client, &[id.0]).await,
                 "promotions under faults",
@@ -68,6 +72,47 @@ pub(super) async fn promote(client: &mut Client, topics: &[TopicId]) -> bool {
         .cluster
         .note(format_args!("{topics:?} are to be promoted"));
     change(client, 1, &request).await.is_some()
+}
+
+/// Lets a promoted topic follow the source again, from the end of its copied batches or from its start.
+async fn reverse(mirrors: &Mirrors, client: &mut Client, id: TopicId) -> bool {
+    let topic = mirrors.image_of(id);
+    let (epochs, mut step) = (topic.mirror_epochs().unwrap(), MirrorReversal::default());
+    let is_allowed =
+        !topic.config.remote_storage_enable && !mirrors.reversals.borrow().contains_key(&id);
+    let Some(promoted) = epochs.promoted.filter(|_| is_allowed) else {
+        return false;
+    };
+    for (index, _) in topic.indexed_partitions() {
+        let fetched = users::fetch(client, (id, index), Offset::MAX, Some(SOURCE_EPOCH)).await;
+        let Some((_, end)) = fetched.and_then(|it| it.0.diverging_epoch) else {
+            return false;
+        };
+        step.end_offsets.push(pick(&[end, end, end, Offset::ZERO]));
+    }
+    (step.id, step.source_cluster_id) = (id, "source".to_owned());
+    step.first_epoch = LeaderEpoch::new(2 * FIRST_EPOCH.get());
+    client.cluster.note(format_args!("{step:?} begins"));
+    mirrors.reversals.borrow_mut().insert(id, (promoted, step));
+    finish_reversal(mirrors, client, id).await;
+    true
+}
+
+pub(super) async fn finish_reversal(mirrors: &Mirrors, client: &mut Client, id: TopicId) {
+    while mirrors.is_being_reversed(id) {
+        let (mut first, last) = (
+            MirrorReversal::default(),
+            mirrors.reversals.borrow()[&id].1.clone(),
+        );
+        (first.id, first.source_topic_id) = (id, id);
+        for step in [first, last] {
+            let mut request = MirrorsRequest::default();
+            request.to_reverse = vec![step];
+            let error_of = |_: &MirrorsResponse| ErrorCode::None;
+            client.call(1, (Target::Any, &request, &[]), error_of).await;
+        }
+        pause(1..50).await;
+    }
 }
 
 async fn change(client: &mut Client, tries: u32, request: &MirrorsRequest) -> Option<Vec<TopicId>> {

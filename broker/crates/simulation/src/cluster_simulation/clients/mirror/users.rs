@@ -56,7 +56,19 @@ async fn read(mirrors: &Mirrors, client: &mut Client, id: PartitionId) -> Option
         let (source, promoted) = (mirrors.source(id), mirrors.promoted_epoch(id));
         for batch in split_batches(&batches).map(Result::unwrap) {
             let (base, epoch) = (batch.base_offset(), batch.partition_leader_epoch().unwrap());
-            let checked = if epoch < FIRST_EPOCH {
+            let reversal = mirrors.reversals.borrow().get(&id.0).cloned();
+            let voided =
+                reversal.filter(|(promoted, step)| (*promoted..step.first_epoch).contains(&epoch));
+            let checked = if let Some((_, step)) = voided {
+                if found.leader_epoch < step.first_epoch {
+                    return None;
+                }
+                // After a loss of records, a leader may have produced below the others' copied end.
+                match base < step.end_offsets[id.1.get() as usize] {
+                    true => Ok(()),
+                    false => Err(format!("keeps offset {base} after its reversal")),
+                }
+            } else if epoch < FIRST_EPOCH {
                 Err(format!("has the epoch {epoch} at offset {base}"))
             } else if promoted.is_none_or(|it| epoch < it) {
                 mirrors.cluster.model().count("copied batches read");
@@ -158,7 +170,8 @@ pub(super) async fn check_group(mirrors: &Mirrors, client: &mut Client) -> bool 
     let Some(found) = committer::fetch(client, 1, Target::Group(GROUP), GROUP).await else {
         return false;
     };
-    if found < least && !cluster.model().has_lost_some_of(OFFSETS_TOPIC) {
+    let is_reversed = mirrors.reversals.borrow().contains_key(&mirrors.topics[0]);
+    if found < least && !is_reversed && !cluster.model().has_lost_some_of(OFFSETS_TOPIC) {
         cluster.fail(format!("the group is set back from {least:?} to {found:?}"));
     }
     true
