@@ -176,6 +176,7 @@ class Programs:
 
                 wait_until(is_copied, APPEAR_S)
                 add_metrics(self.found["metrics"], get(http, "/metrics")[2])
+                self._json("corelog mirror verify", f"events {both}")
                 self._json("corelog mirror promote", f"events {both} --idle 0s")
                 self._json("corelog mirror failover", f"events {target}")
 

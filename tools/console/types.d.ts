@@ -152,6 +152,7 @@ interface Shard {
 interface Topic extends Traffic {
   name: string;
   internal: boolean;
+  mirror: boolean;
   partitions: number;
   replication_factor: number;
   under_replicated: number;

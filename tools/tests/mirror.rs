@@ -1,8 +1,12 @@
 //! `corelog mirror`, from one Corelog broker to another.
 
+mod applications;
 mod faults;
 mod mistakes;
+mod reversal;
+mod simulation;
 mod site;
+mod unreliable_source;
 
 use std::time::{Duration, Instant};
 

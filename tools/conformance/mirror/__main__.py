@@ -20,6 +20,7 @@ from confluent_kafka import KafkaException
 
 from changes import changes_are_followed
 from corelog_cluster import Corelog
+from drill import clusters_fail_over_and_return
 from epochs import consumers_follow_a_switched_address
 from faults import faults_stop_only_their_topics, mistakes_are_reported
 from kafka_cluster import JAVA, Kafka
@@ -67,29 +68,30 @@ class Suite:
             scenario = partial(a_streams_job_moves, certificates=certificates)
             self._play("streams", scenario, kafka, "--brokers=3", "--secure")
 
+    def drill(self) -> None:
+        self._report("corelog drill", partial(clusters_fail_over_and_return, self._binaries))
+
     def _play(self, name: str, scenario: Callable[[Move], None], kafka: Kafka, *flags: str) -> None:
-        directory, start = self._directory / f"{name}-{kafka.major}", time.monotonic()
+        def move(stack: ExitStack, directory: Path) -> None:
+            corelog = Corelog(stack, self._binaries, directory / "corelog", *flags)
+            source = [f"--source={kafka.bootstrap}"]
+            scenario(Move(stack, directory, self._java, kafka, corelog, source))
+
+        self._report(f"kafka-{kafka.major} {name}", move)
+
+    def _report(self, name: str, scenario: Callable[[ExitStack, Path], None]) -> None:
+        directory, start = self._directory / name.replace(" ", "-"), time.monotonic()
         directory.mkdir()
         try:
             with ExitStack() as stack:
-                corelog = Corelog(stack, self._binaries, directory / "corelog", *flags)
-                scenario(
-                    Move(
-                        stack,
-                        directory,
-                        self._java,
-                        kafka,
-                        corelog,
-                        [f"--source={kafka.bootstrap}"],
-                    )
-                )
+                scenario(stack, directory)
         except (Failed, KafkaException, TimeoutExpired):
             self.has_failed = True
-            print(f"FAIL kafka-{kafka.major} {name}\n{traceback.format_exc()}", flush=True)
+            print(f"FAIL {name}\n{traceback.format_exc()}", flush=True)
             for log in directory.glob("copier.log"):
                 print(log.read_text()[-3000:], flush=True)
         else:
-            print(f"ok   kafka-{kafka.major} {name} ({time.monotonic() - start:.0f} s)", flush=True)
+            print(f"ok   {name} ({time.monotonic() - start:.0f} s)", flush=True)
 
     def _install(self, major: int) -> Path:
         """Shares its directories with `clients.sh`."""
@@ -117,9 +119,8 @@ def main() -> bool:
         default=[4, 3, 2],
         help="major versions; `streams` always uses 4",
     )
-    parser.add_argument(
-        "--only", nargs="+", choices=[*SCENARIOS, "streams"], default=[*SCENARIOS, "streams"]
-    )
+    everything = [*SCENARIOS, "streams", "drill"]
+    parser.add_argument("--only", nargs="+", choices=everything, default=everything)
     parser.add_argument("--keep", type=Path, help="a new directory that keeps all data and logs")
     options = parser.parse_args()
     # AlterConfigs replaces all settings, and every version of Kafka has it.
@@ -133,6 +134,8 @@ def main() -> bool:
                 suite.from_one_broker(major, names)
         if "streams" in options.only:
             suite.from_secured_cluster()
+        if "drill" in options.only:
+            suite.drill()
     return suite.has_failed
 
 

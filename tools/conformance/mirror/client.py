@@ -12,6 +12,7 @@ from confluent_kafka import (
     KafkaError,
     KafkaException,
     Producer,
+    ShareConsumer,
     TopicPartition,
 )
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic, OffsetSpec
@@ -46,6 +47,11 @@ class Client:
     def consumer(self, group: str, **settings: object) -> Any:
         own = {"group_id": group, "enable_auto_commit": False, "auto_offset_reset": "earliest"}
         return Consumer(self._settings | dotted(own | settings))
+
+    def share_consumer(self, group: str) -> Any:
+        settings = self._settings | {"group.id": group}
+        del settings["allow.auto.create.topics"]
+        return ShareConsumer(settings)
 
     def create(self, topic: str, partitions: int = 1, **settings: object) -> None:
         done(self.admin.create_topics([NewTopic(topic, partitions, config=dotted(settings))]))

@@ -1,4 +1,4 @@
-"""Corelog as a target."""
+"""Corelog as a target or a source."""
 
 import signal
 import subprocess
@@ -21,13 +21,23 @@ SETTINGS = [
 
 class Corelog(Client):
     def __init__(self, stack: ExitStack, binaries: Path, directory: Path, *flags: str) -> None:
-        corelog, log = binaries / "corelog", Path(f"{directory}.log")
-        flags = f"--data-dir={directory}", *flags, *(f"--set={it}" for it in SETTINGS)
-        self._cluster = stack.enter_context(LocalCluster(corelog, flags, log))
-        described, login = self._cluster.description, {}
+        self._stack, self._corelog, self._log = (
+            stack,
+            binaries / "corelog",
+            Path(f"{directory}.log"),
+        )
+        self._flags = f"--data-dir={directory}", *flags, *(f"--set={it}" for it in SETTINGS)
         self.certificates = directory / "security"
-        self.program = [str(corelog), f"--brokers={described['native']}"]
+        self._start()
+
+    def _start(self) -> None:
+        cluster = LocalCluster(self._corelog, self._flags, self._log)
+        self._cluster = self._stack.enter_context(cluster)
+        described, login = cluster.description, {}
+        self.program = [str(self._corelog), f"--brokers={described['native']}"]
+        self.as_source = [f"--source={described['kafka']}"]
         if file := described.get("client_config"):
+            self.as_source.append(f"--source-config={file}")
             self.program.append(f"--client-config={file}")
             login = dict(it.split("=", 1) for it in Path(file).read_text().splitlines())
         super().__init__(described["kafka"], login)
@@ -36,6 +46,16 @@ class Corelog(Client):
         """Kills the first of several brokers."""
         self._cluster.stop_broker(1, signal.SIGKILL)
         self._cluster.start_stopped()
+
+    def crash(self) -> None:
+        """Kills all brokers at once."""
+        for broker in self._cluster.description["brokers"]:
+            self._cluster.signal_broker(broker["id"], signal.SIGKILL)
+        self._cluster.close()
+
+    def restart(self) -> None:
+        """After a crash."""
+        self._start()
 
     def attempt(self, *words: str) -> subprocess.CompletedProcess[str]:
         command = [*self.program, *words]

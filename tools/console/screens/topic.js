@@ -31,6 +31,7 @@ export function topicScreen(name) {
     `${plural(topic.partitions, "partition")} × ${plural(topic.replication_factor, "replica")}`,
     topic.size_bytes != null && size(topic.size_bytes),
     topic.rate != null && `${compact(topic.rate)} records/s in`,
+    topic.mirror && badge("plain", "read-only mirror"),
     replicationBadges(topic),
   ];
   return [header(name, facts, bar), loaded(described, view)];

@@ -1,7 +1,7 @@
 // Which topics are there, and which are busy?
 
 import { withSparkline } from "../parts/chart.js";
-import { checkbox, empty, findInput, header, loaded } from "../parts/controls.js";
+import { badge, checkbox, empty, findInput, header, loaded } from "../parts/controls.js";
 import { count, plural, rate, size, UNKNOWN } from "../parts/numbers.js";
 import { replicationBadges } from "../parts/replicas.js";
 import { pager, table } from "../parts/table.js";
@@ -12,7 +12,11 @@ import { html } from "../view.js";
 
 /** @type {Record<string, import("../parts/table.js").Column<Topic>>} */
 export const TOPIC_COLUMNS = {
-  name: { title: "Topic", sort: "name", cell: (it) => html`${topicLink(it.name)} ${replicationBadges(it)}` },
+  name: {
+    title: "Topic",
+    sort: "name",
+    cell: (it) => html`${topicLink(it.name)} ${it.mirror ? badge("plain", "mirror") : null} ${replicationBadges(it)}`,
+  },
   partitions: { title: "Partitions", kind: "number", sort: "partitions", cell: (it) => count(it.partitions) },
   replicas: { title: "Replicas", kind: "number", cell: (it) => it.replication_factor },
   stored: { title: "Size", kind: "number", sort: "size", cell: (it) => size(it.size_bytes) },

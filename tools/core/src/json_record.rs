@@ -12,7 +12,7 @@ pub(crate) use self::input::InputRecord;
 use crate::moment::readable;
 
 #[derive(Serialize)]
-pub(crate) struct OutputRecord<'a> {
+pub struct OutputRecord<'a> {
     topic: &'a str,
     partition: i32,
     offset: i64,

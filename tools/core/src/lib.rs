@@ -18,7 +18,7 @@ mod escapes;
 pub mod existing;
 pub mod groups;
 pub mod interrupt;
-mod json_record;
+pub mod json_record;
 mod json_text;
 mod lines;
 pub mod log;

@@ -7,6 +7,7 @@ use corelog_client::{Admin, ClientConfig, NewTopic};
 use corelog_harness::{Cluster, holds_in_time, until};
 
 use super::Site;
+use super::unreliable_source::UnreliableSource;
 use crate::harness::console::Console;
 use crate::harness::{Running, corelog};
 use crate::transactions_fixture::unpack;
@@ -60,7 +61,15 @@ fn a_source_that_lost_its_tail_stops_the_mirror_for_good() {
         &format!("mirror promote regrown {}", source.as_source),
         lost,
     );
-    target.run("mirror failover regrown --yes");
+    let outcome = &target.json("mirror failover regrown --yes")[0];
+    assert!(
+        outcome["lag"].is_null() && outcome["warning"].to_string().contains(lost),
+        "{outcome}"
+    );
+    target.fails(
+        "mirror failover --all --yes",
+        "shorter: it is writable, but copying had stopped",
+    );
     assert_eq!(target.records("regrown"), "0:0:a 0:1:b 0:2:lost");
 }
 
@@ -114,12 +123,14 @@ fn a_late_copier_continues_after_retention_and_stops_after_compaction() {
         source.produce("prices -k key", "b");
         !source.records("prices").contains("0:1:b")
     }));
+    // This comes too late for the tombstones that are gone.
+    source.run("config set --topic prices delete.retention.ms=1d");
 
     let _copier = target.mirror(&source, "");
     target.until_copied(&source, "orders");
     target.until(
         "mirror status orders",
-        0,
+        1,
         "deleted offsets 1 to 2 before they were copied",
     );
     target.until("mirror status prices", 1, "raise `delete.retention.ms`");
@@ -196,7 +207,7 @@ fn a_transaction_whose_marker_the_source_deleted_ends_in_the_mirror() {
     target.until("mirror status", 0, "were open at offset 5");
     source.runtime.block_on(third.commit()).unwrap();
     until(|| target.records("orders") == "0:6:later");
-    target.until("mirror status", 0, "deleted offsets 5 to 5");
+    target.until("mirror status", 1, "deleted offsets 5 to 5");
 }
 
 /// The follower hangs, so the leader acknowledges `acks=1` above its high watermark.
@@ -274,4 +285,22 @@ fn a_promotion_warns_of_a_source_that_may_be_too_old_to_reveal_such_records() {
     assert!(warning("before").contains("acks=1"));
     source.run("cluster upgrade --finalize --yes");
     assert!(!warning("after").contains("acks=1"));
+}
+
+#[test]
+fn a_source_that_withholds_records_is_asked_for_less_and_is_reported() {
+    let (source, target) = (Site::with_topics(&["orders"]), Site::start(&[]));
+    let proxy = UnreliableSource::before(source.broker.process().kafka());
+    proxy.change(|it| (it.is_old, it.stalls_from_bytes) = (true, Some(1 << 20)));
+    let _copier = target.run_copier(&proxy.as_source);
+    target.until_copied(&source, "orders");
+
+    proxy.change(|it| it.throttles = true);
+    source.produce("orders", "c");
+    target.until("mirror status", 0, "but sends none: check its quota");
+    assert_eq!(target.json("mirror status")["mirrors"][0]["lag"], 1);
+    proxy.change(|it| (it.throttles, it.hides_groups) = (false, true));
+    target.until_copied(&source, "orders");
+    let check = format!("mirror run --dry-run --security none {}", proxy.as_source);
+    target.fails(&check, "groups may be missing");
 }

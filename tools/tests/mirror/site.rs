@@ -71,7 +71,7 @@ impl Site {
     }
 
     /// The exit code, and stdout followed by stderr.
-    fn output(&self, line: &str) -> (Option<i32>, String) {
+    pub(super) fn output(&self, line: &str) -> (Option<i32>, String) {
         let output = self.command(line).output().unwrap();
         (
             output.status.code(),
@@ -146,7 +146,7 @@ impl Site {
         assert!(is_copied, "{:?}", self.output("mirror status"));
     }
 
-    fn config(&self) -> ClientConfig {
+    pub(super) fn config(&self) -> ClientConfig {
         ClientConfig::new().set("bootstrap.servers", self.broker.native())
     }
 
@@ -178,6 +178,10 @@ impl Site {
     }
 
     pub(super) fn committed(&self, group: &str) -> Option<i64> {
+        self.committed_in(group, "orders")
+    }
+
+    pub(super) fn committed_in(&self, group: &str, topic: &str) -> Option<i64> {
         let offsets = self.runtime.block_on(async {
             Admin::new(&self.config())
                 .await
@@ -188,7 +192,7 @@ impl Site {
         Some(
             offsets
                 .unwrap()
-                .get(&TopicPartition::new("orders", PartitionIndex::ZERO))?
+                .get(&TopicPartition::new(topic, PartitionIndex::ZERO))?
                 .offset
                 .get(),
         )

@@ -2,6 +2,7 @@
 //! appear only over several samples. No I/O.
 
 use std::cmp::Reverse;
+use std::collections::HashSet;
 use std::time::Duration;
 
 use corelog_client::{BrokerId, GroupState, ShardId};
@@ -60,7 +61,14 @@ pub(super) fn of(sample: &Sample, history: &History, commands: &Commands) -> Vec
     let disks = sample
         .brokers()
         .filter_map(|it| nearly_full_disk(BrokerId::new(it.id), disk_of(it)?));
+    let mirrors = sample.mirrors.iter().flat_map(|it| &it.mirrors);
+    let mirrors = HashSet::from_iter(
+        mirrors
+            .filter(|it| it.promoted_epoch.is_none())
+            .map(|it| it.name.as_str()),
+    );
     let mut groups = Vec::from_iter(&sample.groups.by_name);
+    groups.retain(|(_, it)| !awaits_promotion(it, &mirrors));
     groups.dyn_sort_by_key(|(_, it)| (it.state == Some(GroupState::Empty), Reverse(it.lag)));
     let mut groups = Vec::from_iter(groups.into_iter().filter_map(|(name, it)| {
         let found = [
@@ -173,6 +181,12 @@ fn long_transaction(id: &str, age_ms: i64, commands: &Commands) -> Option<Findin
         command: commands.abort_transaction(id),
         ..Finding::new(TroubleKind::LongTransaction, "transactions", what, remedy)
     })
+}
+
+/// A group without members in a mirror has the offsets with which it will continue after a failover.
+fn awaits_promotion(group: &Group, mirrors: &HashSet<&str>) -> bool {
+    let mut topics = group.positions.iter().map(|it| &*it.partition.topic);
+    group.state == Some(GroupState::Empty) && topics.any(|it| mirrors.contains(it))
 }
 
 const NO_MEMBERS: &str =

@@ -3,9 +3,13 @@
 //! What runs only once is here. The running copier is in [`corelog_cli_core::mirror`].
 
 mod arguments;
+mod comparison;
 mod cut_over;
 mod preflight;
+mod reverse;
 mod status;
+mod verify;
+mod waiting;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -36,9 +40,11 @@ const START_RETRY: Duration = Duration::from_millis(500);
 pub(crate) async fn run(command: &MirrorCommand, global: &Global) -> anyhow::Result<ExitCode> {
     match command {
         MirrorCommand::Run(arguments) => copy(arguments, global).await,
-        MirrorCommand::Status { topics } => status::run(topics, global).await,
+        MirrorCommand::Status(arguments) => status::run(arguments, global).await,
+        MirrorCommand::Verify(arguments) => verify::run(arguments, global).await,
         MirrorCommand::Promote(arguments) => cut_over::promote(arguments, global).await,
         MirrorCommand::Failover(arguments) => cut_over::fail_over(arguments, global).await,
+        MirrorCommand::Reverse(arguments) => reverse::run(arguments, global).await,
     }
 }
 

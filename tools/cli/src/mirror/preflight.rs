@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use corelog_cli_core::mirror::acls::{Acls, not_copied};
-use corelog_cli_core::mirror::groups::GroupCopy;
 use corelog_cli_core::mirror::problem::{Problem, Stop, not_created};
 use corelog_cli_core::mirror::settings::{TOPICS_PER_REQUEST, TopicSettings};
 use corelog_cli_core::mirror::some_of;
 use corelog_cli_core::mirror::source::fetch::{FetchPosition, FetchSession, FetchedPartition};
 use corelog_cli_core::mirror::source::metadata::{SourceMetadata, SourceTopic};
 use corelog_cli_core::mirror::source::{Source, SourceError};
+use corelog_cli_core::mirror::state::State;
 use corelog_client::{
     Admin, ConfigResource, ErrorCode, Mirror, NewMirror, Offset, PartitionIndex, TopicPartition,
 };
@@ -22,10 +22,13 @@ use indicatif::HumanBytes;
 use serde::Serialize;
 
 use super::arguments::{RunArguments, Security};
-use crate::output::TextWriter;
+use super::comparison::{Comparison, Differences};
+use crate::output::{self, TextWriter};
 
 const REQUEST_LIMIT: &str = "socket.request.max.bytes";
 const REPLICATION_FACTOR: &str = "default.replication.factor";
+const NO_TOPIC_ID: &str = "the source has no topic ids, so only its records show that a topic was created \
+    again; run `corelog mirror verify --records` before you promote";
 
 #[derive(Default, Serialize)]
 pub(super) struct Preflight {
@@ -107,7 +110,7 @@ impl Preflight {
         // A running copier reports these by itself.
         if arguments.dry_run {
             check.records(&topics).await;
-            check.groups().await;
+            check.groups_and_users().await;
         }
         Ok(check.result)
     }
@@ -200,13 +203,12 @@ impl Check<'_> {
                          raise {REQUEST_LIMIT} of this cluster's brokers"
                     ));
                 }
-                match settings.new_mirror(&self.result.source_cluster_id, topic, self.arguments) {
-                    Ok(mirror) => planned.push((&*topic.name, mirror)),
-                    Err(problem) => problems
-                        .entry(problem.to_string())
-                        .or_default()
-                        .push(&topic.name),
+                if topic.id.is_none() {
+                    settings.notes.push(NO_TOPIC_ID.to_owned());
                 }
+                let mirror =
+                    settings.new_mirror(&self.result.source_cluster_id, topic, self.arguments);
+                planned.push((&*topic.name, mirror));
                 for note in settings.notes {
                     notes.entry(note).or_default().push(&topic.name);
                 }
@@ -306,16 +308,28 @@ impl Check<'_> {
         }
     }
 
-    async fn groups(&mut self) {
-        // Without mirrors, it only reads the source.
-        let copy = GroupCopy {
+    async fn groups_and_users(&mut self) {
+        let comparison = Comparison {
             source: self.source,
             admin: self.admin,
-            mirrors: HashMap::new(),
-            excluded: &self.arguments.source.excluded_groups,
-            require_stable: false,
+            mirrors: &[],
+            state: &State::default(),
+            excluded_groups: &self.arguments.source.excluded_groups,
         };
-        self.result.problems.extend(copy.run_for_all().await.1);
+        let mut found = Differences::default();
+        if let Err(error) = comparison.rights_to_groups(&mut found).await {
+            self.result.problems.push(output::chain(&error));
+        }
+        // The check of the ACLs has reported a missing right.
+        drop(comparison.users(&mut found).await);
+        for it in found.0 {
+            let lines = if it.is_problem {
+                &mut self.result.problems
+            } else {
+                &mut self.result.notes
+            };
+            lines.push(format!("{}: {}", it.what, some_of(&it.items)));
+        }
     }
 
     /// The largest request, and the number of a new mirror's replicas.

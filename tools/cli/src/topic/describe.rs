@@ -21,6 +21,9 @@ struct Described {
     name: String,
     id: String,
     internal: bool,
+    /// Only of a read-only mirror.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mirror_of_cluster: Option<String>,
     partitions: Vec<Partition>,
     configs: Vec<Config>,
 }
@@ -63,6 +66,7 @@ pub(super) async fn run(
     let (described, failures) = output::split(admin.describe_topics(&names).await?);
     let mut described: Vec<Described> = described.into_iter().map(Described::from).collect();
     add_pins(admin, &mut described).await;
+    add_mirrors(admin, &mut described).await;
     if let Err(error) = add_tiers(admin, &mut described).await {
         output::print_stderr(format_args!(
             "corelog: cannot tell what is in the object store: {error}"
@@ -96,6 +100,18 @@ async fn add_pins(admin: &Admin, topics: &mut [Described]) {
     }
 }
 
+/// These need `describe` on the cluster too.
+async fn add_mirrors(admin: &Admin, topics: &mut [Described]) {
+    let mirrors = admin.mirrors().await.unwrap_or_default().into_iter();
+    let read_only = mirrors.filter(|it| it.promoted_epoch.is_none());
+    let mut sources: BTreeMap<_, _> = read_only
+        .map(|it| (it.name, it.source_cluster_id))
+        .insert_all();
+    for topic in topics {
+        topic.mirror_of_cluster = sources.remove(&topic.name);
+    }
+}
+
 async fn add_tiers(admin: &Admin, topics: &mut [Described]) -> Result<(), AdminError> {
     let tiered = topics.iter().filter(|it| it.is_tiered());
     let names = Vec::from_iter(tiered.map(|it| it.name.as_str()));
@@ -120,6 +136,12 @@ impl Described {
 
     fn write(&self, with_defaults: bool, out: &mut TextWriter) -> io::Result<()> {
         writeln!(out, "{}  id {}", self.name, self.id)?;
+        if let Some(cluster) = &self.mirror_of_cluster {
+            writeln!(
+                out,
+                "  a read-only mirror of cluster {cluster}; see `corelog mirror status`"
+            )?;
+        }
         let mut table = Table::new(&[
             "PARTITION",
             "LEADER",
@@ -196,6 +218,7 @@ impl From<TopicDescription> for Described {
             name: topic.name,
             id: topic.id.to_string(),
             internal: topic.internal,
+            mirror_of_cluster: None,
             partitions: topic.partitions.into_iter().map(Partition::from).collect(),
             configs: configs_of(topic.configs),
         }

@@ -23,8 +23,8 @@ const ACLS_PER_REQUEST: usize = 200;
 
 /// The ACLs of both clusters.
 pub struct Acls {
-    source: HashSet<Acl>,
-    target: HashSet<Acl>,
+    pub source: HashSet<Acl>,
+    pub target: HashSet<Acl>,
     /// Why the target would protect the topics less than the source does.
     pub weakness: Option<Problem>,
     /// The target's `allow.everyone.if.no.acl.found`. Kafka does not reveal its own.

@@ -15,21 +15,22 @@ use futures_util::{StreamExt, stream};
 use regex::Regex;
 use tokio::sync::Semaphore;
 
-use super::source::Source;
 use super::source::groups::SourceGroup;
-use crate::output;
+use super::source::{Source, SourceError};
+use super::state_topic::StateTopic;
 
 /// Each takes a connection to the source.
 const CONCURRENT_GROUPS: usize = 8;
 /// The offsets that are compared at once. A larger group is compared alone.
 const CONCURRENT_OFFSETS: usize = 4000;
 
-type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
+pub(super) type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
 pub type GroupsByTopic = HashMap<Arc<str>, Vec<String>>;
 
 pub struct GroupCopy<'a> {
     pub source: &'a Source,
     pub admin: &'a Admin,
+    pub state: &'a StateTopic,
     /// The mirrors by name, with the end of each partition's copied records, where that is known.
     pub mirrors: HashMap<Arc<str>, (Mirror, Vec<Option<Offset>>)>,
     pub excluded: &'a [Regex],
@@ -74,10 +75,7 @@ impl GroupCopy<'_> {
                 match result {
                     Ok((moved, offsets)) => copied.add(group.id, moved, offsets),
                     Err(error) => {
-                        let what = format!(
-                            "cannot copy the offsets of group {} (--exclude-group leaves it out)",
-                            group.id
-                        );
+                        let what = group.not_copied();
                         copied.failed.push((group, error.context(what)));
                     }
                 }
@@ -86,18 +84,7 @@ impl GroupCopy<'_> {
         })
     }
 
-    /// Copies all groups of the source. Returns those that have moved, and the first error.
-    pub async fn run_for_all(&self) -> (GroupsByTopic, Option<String>) {
-        let listed = self.source.groups().await;
-        let copied = self.run(listed.groups).await;
-        let error = match listed.error {
-            Some(error) => Some(format!("cannot list the source's groups: {error}")),
-            None => copied.failed.first().map(|it| output::chain(&it.1)),
-        };
-        (copied.moved, error)
-    }
-
-    fn includes(&self, group: &str) -> bool {
+    pub(super) fn includes(&self, group: &str) -> bool {
         !self.excluded.iter().any(|it| it.is_match(group))
     }
 
@@ -141,6 +128,9 @@ impl GroupCopy<'_> {
         let mut moved = Vec::new();
         if at_source.is_empty() {
             return Ok(moved);
+        }
+        if group.is_share() {
+            return Box::pin(self.copy_start_offsets(&group.id, at_source)).await;
         }
         let at_target = self.admin.group_offsets(&group.id).await?;
         let (mut set, mut lower) = (Offsets::new(), Offsets::new());
@@ -220,6 +210,24 @@ impl GroupCopy<'_> {
         }
         Ok(offsets)
     }
+}
+
+/// The groups whose members read each topic at the source.
+pub async fn running_groups(
+    source: &Source,
+    groups: &[SourceGroup],
+) -> Result<GroupsByTopic, SourceError> {
+    let asking = stream::iter(groups).map(async |it| (it, source.subscribed_topics(it).await));
+    let (mut asking, mut running) = (
+        asking.buffer_unordered(CONCURRENT_GROUPS),
+        GroupsByTopic::new(),
+    );
+    while let Some((group, topics)) = asking.next().await {
+        for topic in topics? {
+            insert(&mut running, topic.into(), &group.id);
+        }
+    }
+    Ok(running)
 }
 
 impl CopiedGroups {

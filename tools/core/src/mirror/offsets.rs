@@ -32,8 +32,8 @@ impl SourceTopics {
         )
     }
 
-    pub(super) fn id(&self, name: &str) -> Option<TopicId> {
-        self.0.get(name)?.id
+    pub(super) fn has_id(&self, name: &str, id: TopicId) -> bool {
+        self.0.get(name).is_some_and(|it| it.has_id(id))
     }
 
     pub(super) fn partition(&self, partition: &TopicPartition) -> Option<&SourcePartition> {
@@ -93,21 +93,32 @@ pub fn copied_ends<'a>(admin: &'a Admin, mirrors: &[Mirror]) -> LocalBoxFuture<'
     let (mut read_only, mut promoted) = (Vec::new(), Vec::new());
     for mirror in mirrors {
         match mirror.promoted_epoch {
-            None => read_only.extend(partitions_of(mirror).map(|it| (it, OffsetQuery::Latest))),
+            None => read_only.extend(partitions_of(mirror)),
             Some(_) => promoted.push(mirror.clone()),
         }
     }
     Box::pin(async move {
-        let mut ends = Offsets::new();
-        for (partition, listed) in admin.list_offsets_each(&read_only).await {
-            let end = listed.map(|it| it.map(|it| it.offset).unwrap_or_default());
-            ends.insert(partition, end.map_err(|it| it.to_string()));
-        }
+        let mut ends = own_offsets(admin, &read_only, OffsetQuery::Latest).await;
         for (partition, end) in admin.mirror_ends(&promoted).await {
             ends.insert(partition, end.map_err(|it| it.to_string()));
         }
         ends
     })
+}
+
+/// This cluster's log start offsets or high watermarks.
+pub async fn own_offsets(
+    admin: &Admin,
+    partitions: &[TopicPartition],
+    query: OffsetQuery,
+) -> Offsets {
+    let queries = Vec::from_iter(partitions.iter().map(|it| (it.clone(), query)));
+    let listed = admin.list_offsets_each(&queries).await.into_iter();
+    let offsets = listed.map(|(partition, listed)| {
+        let offset = listed.map(|it| it.map(|it| it.offset).unwrap_or_default());
+        (partition, offset.map_err(|it| it.to_string()))
+    });
+    offsets.collect()
 }
 
 /// The offsets of all of a mirror's partitions, by index.

@@ -3,10 +3,11 @@
 use std::fmt;
 
 use corelog_client::{AdminError, ErrorCode, Mirror, Offset, PartitionIndex};
+use indicatif::HumanCount;
 use serde::{Deserialize, Serialize};
 
-use super::Millis;
 use super::source::metadata::SourceTopic;
+use super::{Millis, some_of};
 
 /// How a mirror is copied anew.
 pub(super) const COPY_ANEW: &str = "first save the output of `corelog consume TOPIC -e \
@@ -33,7 +34,7 @@ pub struct Problem {
 }
 
 impl Problem {
-    pub(super) fn new(what: String, remedy: &str) -> Self {
+    pub fn new(what: String, remedy: &str) -> Self {
         let remedy = remedy.to_owned();
         Self { what, remedy }
     }
@@ -45,11 +46,42 @@ impl Problem {
         )
     }
 
+    pub fn left_behind(offsets: u64) -> Self {
+        Self::new(
+            format!(
+                "the source has records that the promoted topic lacks ({} in all)",
+                HumanCount(offsets)
+            ),
+            "if the source was reversed and promoted in turn, `corelog mirror reverse` makes the topic \
+             follow it again. Otherwise move the producers that still write to the source, and produce \
+             those records here; then leave the topic out with --exclude, or export it at the source and \
+             only then delete it there: the source may have committed transactions that a failover has \
+             aborted here",
+        )
+    }
+
+    pub fn groups_left_behind(groups: &[String]) -> Self {
+        Self::new(
+            format!(
+                "these groups still run at the source, where they get none of the new records: {}",
+                some_of(groups)
+            ),
+            "restart their members with this cluster's address, or leave them out with --exclude-group",
+        )
+    }
+
+    pub fn being_reversed() -> Self {
+        Self::new(
+            "its reversal is incomplete, so it is read-only and nothing is copied".to_owned(),
+            "run `corelog mirror reverse` again, or make it writable with `corelog mirror failover`",
+        )
+    }
+
     /// Why `topic` is no longer what `mirror` copies.
     pub fn of_source_topic(mirror: &Mirror, topic: &SourceTopic) -> Option<Self> {
         let what = match (topic.error, topic.id) {
             (Some(ErrorCode::UnknownTopicOrPartition), _) => "the topic was deleted at the source",
-            (_, Some(id)) if id != mirror.source_topic_id => {
+            (_, Some(_)) if !topic.has_id(mirror.source_topic_id) => {
                 "the topic was deleted and created again at the source"
             }
             _ => return None,
@@ -149,7 +181,8 @@ pub fn not_created(error: &AdminError) -> Problem {
             ..
         } => Problem::new(
             "this cluster has another topic of that name".to_owned(),
-            "leave the topic out with --exclude, or delete it here if its records are not needed",
+            "if the source has taken over from it, run `corelog mirror reverse`; otherwise leave the \
+             topic out with --exclude, or delete it here if its records are not needed",
         ),
         AdminError::Topic { message, .. } => Problem::new(message.clone(), RETRIED),
         other => Problem::new(other.to_string(), RETRIED),

@@ -7,7 +7,6 @@ use corelog_config::{REMOTE_STORAGE, TopicConfig};
 
 use super::Millis;
 use super::arguments::RunArguments;
-use super::problem::Problem;
 use super::source::metadata::SourceTopic;
 use super::source::topics::SourceSetting;
 use crate::args::Setting;
@@ -90,12 +89,8 @@ impl TopicSettings {
     }
 
     /// How long the source keeps tombstones and markers, if it compacts.
-    pub(super) fn delete_retention(&self) -> Option<Millis> {
-        let millis = self.config.delete_retention_ms.as_millis();
-        self.config
-            .cleanup_policy
-            .compact
-            .then(|| millis.try_into().unwrap_or(Millis::MAX))
+    pub fn delete_retention(&self) -> Option<Millis> {
+        delete_retention(&self.config)
     }
 
     pub fn new_mirror(
@@ -103,33 +98,18 @@ impl TopicSettings {
         cluster_id: &str,
         topic: &SourceTopic,
         arguments: &RunArguments,
-    ) -> Result<NewMirror, Problem> {
+    ) -> NewMirror {
         let mut mirror = NewMirror::default();
         mirror.source_cluster_id = cluster_id.to_owned();
-        mirror.source_topic_id = topic.id.ok_or_else(|| {
-            Problem::new(
-                "the source has no topic ids, so a recreated topic would go unnoticed".to_owned(),
-                "raise `inter.broker.protocol.version` at the source to 2.8 or later",
-            )
-        })?;
-        let highest = topic
-            .partitions
-            .iter()
-            .filter_map(|it| it.leader_epoch)
-            .max();
-        mirror.first_epoch = LeaderEpoch::new(
-            highest
-                .unwrap_or_default()
-                .get()
-                .saturating_add(EPOCH_DISTANCE),
-        );
+        (mirror.source_topic_id, mirror.first_epoch) =
+            (topic.id.unwrap_or_default(), first_epoch(topic));
         mirror.topic = NewTopic {
             name: topic.name.to_string(),
             partitions: topic.partitions.len().try_into().ok(),
             replication_factor: arguments.replication_factor,
             configs: self.initial(&arguments.configs),
         };
-        Ok(mirror)
+        mirror
     }
 
     fn initial(&self, given: &[Setting]) -> Vec<(String, String)> {
@@ -143,13 +123,8 @@ impl TopicSettings {
     }
 
     /// The changes that give a mirror with these settings in effect the source's.
-    pub(super) fn changes(&self, mirror: &[ConfigDescription]) -> Vec<ConfigChange> {
-        let mut config = TopicConfig::default();
-        for it in mirror {
-            // A later broker may know more settings and values, which are not the source's.
-            drop(TopicConfig::key(&it.name).map(|key| key.set(&mut config, &it.value)));
-        }
-        let differences = self.differences(&config, false).into_iter();
+    pub fn changes(&self, mirror: &TopicConfig) -> Vec<ConfigChange> {
+        let differences = self.differences(mirror, false).into_iter();
         differences
             .map(|(name, value)| ConfigChange {
                 name,
@@ -166,6 +141,25 @@ impl TopicSettings {
         });
         differences.collect()
     }
+}
+
+pub fn first_epoch(source: &SourceTopic) -> LeaderEpoch {
+    LeaderEpoch::new(source.highest_epoch().get().saturating_add(EPOCH_DISTANCE))
+}
+
+/// The settings of one of this cluster's topics.
+pub fn own_config(described: &[ConfigDescription]) -> TopicConfig {
+    let mut config = TopicConfig::default();
+    for it in described {
+        // A later broker may know more settings and values, which are not the source's.
+        drop(TopicConfig::key(&it.name).map(|key| key.set(&mut config, &it.value)));
+    }
+    config
+}
+
+pub(super) fn delete_retention(config: &TopicConfig) -> Option<Millis> {
+    let millis = config.delete_retention_ms.as_millis();
+    (config.cleanup_policy.compact).then(|| millis.try_into().unwrap_or(Millis::MAX))
 }
 
 fn is_tiering(name: &str) -> bool {

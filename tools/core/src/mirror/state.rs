@@ -3,16 +3,19 @@
 //! Several copiers may write at once. A fact that must last therefore has a key of its own, and is
 //! true whoever writes it. A mirror is named by its topic id, so a recreated one starts afresh.
 
+mod reversal;
+
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 
 use corelog_client::security::Acl;
-use corelog_client::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+use corelog_client::{LeaderEpoch, Mirror, Offset, PartitionIndex, ProducerId, TopicId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::Millis;
 use super::problem::{Failure, Problem};
+use super::source::group_settings::GroupSettings;
 
 /// A copier that has not reported for this long is silent, and a failure this old is a problem.
 pub(super) const SILENCE_MS: Millis = 60_000;
@@ -28,6 +31,8 @@ pub struct State {
     pub(super) promoted: HashMap<(String, String), TopicId>,
     /// By the source's cluster id.
     pub(super) acls: HashMap<String, HashMap<Acl, AclOrigin>>,
+    /// What was last copied, by the source's cluster id and the group.
+    pub(super) group_settings: HashMap<(String, String), GroupSettings>,
 }
 
 #[derive(Clone, Default)]
@@ -36,7 +41,14 @@ pub struct MirrorState {
     pub(super) permanent_stop: Option<Problem>,
     pub skipped: HashMap<PartitionIndex, Skipped>,
     epochs: BTreeMap<(PartitionIndex, Offset), SourceEpoch>,
+    /// The source may have dropped the tombstones from before this time, whatever its settings say now.
+    pub(super) tombstone_horizon: Option<Millis>,
+    /// The start offsets that were last copied, by share group.
+    pub(super) share_starts: HashMap<String, StartOffsets>,
+    pub promotion: Option<Promotion>,
 }
+
+pub type StartOffsets = Vec<(PartitionIndex, Offset)>;
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -48,6 +60,10 @@ pub(super) enum Key {
     Refusal(String, String),
     Promoted(String, String),
     Acl(String, Acl),
+    TombstoneHorizon(TopicId),
+    ShareStarts(TopicId, String),
+    GroupSettings(String, String),
+    Promotion(TopicId),
 }
 
 /// What a copier knows of one mirror.
@@ -57,7 +73,7 @@ pub struct Report {
     pub at: Millis,
     /// When all partitions were last fetched.
     pub reached_at: Option<Millis>,
-    /// The mirror has all that the source had at this time.
+    /// The mirror has all tombstones and markers that it needs from before this time.
     pub caught_up_at: Millis,
     /// The sum of the source's high watermarks.
     pub source_end: Option<u64>,
@@ -72,6 +88,63 @@ pub struct Report {
     /// Copying has continued although a lost tail of the source could not be detected.
     pub unverified: bool,
     pub moved_groups: Vec<String>,
+    /// The mirror has all that the source had at this time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub complete_at: Option<Millis>,
+    /// The groups that still read a promoted topic at the source.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub groups_left_behind: Vec<String>,
+}
+
+/// Where a promoted topic agrees with its source. `promote` and `failover` write it before the
+/// promotion, and again before they abort a transaction.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Promotion {
+    pub at: Millis,
+    pub source_cluster_id: String,
+    pub source_topic_id: TopicId,
+    pub first_epoch: LeaderEpoch,
+    /// Until then, `ends` may be too low, and `aborted` is empty.
+    pub is_complete: bool,
+    /// The mirror had stopped, so its offsets may mean other records at the source.
+    pub had_stopped: bool,
+    /// Where the copied batches end.
+    pub ends: Vec<Offset>,
+    pub aborted: Vec<AbortedTransaction>,
+    /// The last stable offsets before the promotion, unless one command has completed it. Any later
+    /// transaction may be missing from `aborted`.
+    pub stable_ends: Vec<Offset>,
+}
+
+/// A transaction that was open in a mirror. The source may have committed it.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub struct AbortedTransaction {
+    pub partition: PartitionIndex,
+    pub producer_id: ProducerId,
+    pub first_offset: Offset,
+}
+
+impl Promotion {
+    /// Below these offsets, a consumer gets the same records from both clusters.
+    pub fn agreed_ends(&self) -> Vec<Offset> {
+        let mut ends = self.ends.clone();
+        if self.had_stopped {
+            ends.fill(Offset::ZERO);
+        }
+        for (end, stable) in ends.iter_mut().zip(&self.stable_ends) {
+            *end = (*end).min(*stable);
+        }
+        for it in &self.aborted {
+            if let Some(end) = ends.get_mut(it.partition.get() as usize) {
+                *end = it.first_offset.min(*end);
+            }
+        }
+        ends
+    }
+
+    pub fn stored_for(&self, id: TopicId) -> Change {
+        Key::Promotion(id).set(self)
+    }
 }
 
 /// The source's leader epoch of one batch, which the mirror replaces with its own.
@@ -80,6 +153,9 @@ pub(super) struct SourceEpoch {
     pub(super) epoch: LeaderEpoch,
     /// Stands in for [`Report::caught_up_at`] if the copier ends before its next report.
     pub(super) caught_up_at: Millis,
+    /// It was stored by a reversal, and is no batch's.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_assumed: bool,
 }
 
 /// The latest range of offsets that the source deleted before they were copied.
@@ -87,6 +163,8 @@ pub(super) struct SourceEpoch {
 pub struct Skipped {
     pub start_offset: Offset,
     pub end_offset: Offset,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at: Option<Millis>,
 }
 
 /// Why a topic of the source has no mirror.
@@ -108,7 +186,7 @@ pub(super) enum AclOrigin {
 }
 
 /// A record of the state topic.
-pub(super) struct Change {
+pub struct Change {
     pub(super) key: Box<[u8]>,
     pub(super) value: Option<Box<[u8]>>,
 }
@@ -152,6 +230,16 @@ impl State {
             Some(Key::Refusal(cluster, topic)) => put(&mut self.refusals, (cluster, topic), value),
             Some(Key::Promoted(cluster, topic)) => put(&mut self.promoted, (cluster, topic), value),
             Some(Key::Acl(cluster, acl)) => put(self.acls.entry(cluster).or_default(), acl, value),
+            Some(Key::TombstoneHorizon(id)) => {
+                self.edit(id, &|it| it.tombstone_horizon = decode(value))
+            }
+            Some(Key::ShareStarts(id, group)) => {
+                self.edit(id, &|it| put(&mut it.share_starts, group.clone(), value))
+            }
+            Some(Key::GroupSettings(cluster, group)) => {
+                put(&mut self.group_settings, (cluster, group), value)
+            }
+            Some(Key::Promotion(id)) => self.edit(id, &|it| it.promotion = decode(value)),
         }
     }
 
@@ -171,6 +259,25 @@ impl State {
 
     pub fn report(&self, id: TopicId) -> Option<&Report> {
         self.mirrors.get(&id)?.report.as_ref()
+    }
+
+    pub fn promotion(&self, mirror: &Mirror) -> Option<&Promotion> {
+        let promotion = self.mirrors.get(&mirror.id)?.promotion.as_ref();
+        promotion.filter(|it| it.first_epoch == mirror.first_epoch)
+    }
+
+    /// Where the copied batches of a promoted topic end. Retention makes the brokers forget that.
+    pub fn promoted_ends(&self, mirror: &Mirror) -> Option<&Vec<Offset>> {
+        let stored = self
+            .promotion(mirror)
+            .filter(|it| it.is_complete)
+            .map(|it| &it.ends);
+        let reported = || self.report(mirror.id)?.promoted_ends.as_ref();
+        mirror.promoted_epoch.and(stored.or_else(reported))
+    }
+
+    pub(super) fn tombstone_horizon(&self, id: TopicId) -> Option<Millis> {
+        self.mirrors.get(&id)?.tombstone_horizon
     }
 
     pub(super) fn permanent_stop(&self, id: TopicId) -> Option<&Problem> {
@@ -228,6 +335,13 @@ impl MirrorState {
             .chain(self.permanent_stop.iter().map(move |_| Key::Stop(id)))
             .chain(self.skipped.keys().map(move |it| Key::Skipped(id, *it)))
             .chain(self.epochs.keys().map(move |it| Key::Epoch(id, it.0, it.1)))
+            .chain(self.tombstone_horizon.map(|_| Key::TombstoneHorizon(id)))
+            .chain(
+                self.share_starts
+                    .keys()
+                    .map(move |it| Key::ShareStarts(id, it.clone())),
+            )
+            .chain(self.promotion.iter().map(move |_| Key::Promotion(id)))
     }
 }
 
@@ -271,6 +385,10 @@ mod tests {
                 Key::Refusal(..) => key.set(&state.refusals.values().next()),
                 Key::Promoted(..) => key.set(&state.promoted.values().next()),
                 Key::Acl(cluster, acl) => key.set(&state.acls[cluster][acl]),
+                Key::TombstoneHorizon(_) => key.set(&mirror.tombstone_horizon),
+                Key::ShareStarts(_, group) => key.set(&mirror.share_starts[group]),
+                Key::GroupSettings(..) => key.set(&state.group_settings.values().next()),
+                Key::Promotion(_) => key.set(&mirror.promotion),
             };
             let line = [change.key, change.value.unwrap_or_default()].join(&b' ');
             written.push(String::from_utf8_lossy(&line).into_owned());
@@ -292,6 +410,7 @@ mod tests {
             Key::Epoch(ID, FIRST, Offset::new(offset)).set(&SourceEpoch {
                 epoch,
                 caught_up_at,
+                is_assumed: false,
             })
         });
         apply(&mut state, stored.into());

@@ -7,8 +7,13 @@ use corelog_client::{
     Admin, AdminError, ErrorCode, IsolationLevel, NewTopic, Offset, OffsetQuery, PartitionIndex,
     Producer, ProducerRecord, TopicPartition,
 };
+use corelog_protocol::record::Record;
 use futures_util::future::LocalBoxFuture;
 
+use super::offsets::SourceTopics;
+use super::records::SourceReader;
+use super::source::Source;
+use super::source::topics::OffsetSpec;
 use super::state::{Change, State};
 use crate::args::Global;
 
@@ -26,15 +31,15 @@ const SETTINGS: [(&str, &str); 7] = [
 ];
 const FETCH_BYTES: u32 = 1 << 20;
 
-/// A copier's view of the state topic.
-pub(super) struct StateTopic {
+/// A view of the state topic that can be written.
+pub struct StateTopic {
     admin: Admin,
     producer: Producer,
     state: RefCell<State>,
 }
 
 impl StateTopic {
-    pub(super) async fn connect(admin: &Admin, global: &Global) -> anyhow::Result<Self> {
+    pub async fn connect(admin: &Admin, global: &Global) -> anyhow::Result<Self> {
         let config = global.config(&[("linger.ms", "0".to_owned())]);
         Ok(Self {
             admin: admin.clone(),
@@ -43,12 +48,12 @@ impl StateTopic {
         })
     }
 
-    pub(super) fn get(&self) -> Ref<'_, State> {
+    pub fn get(&self) -> Ref<'_, State> {
         self.state.borrow()
     }
 
     /// Reads what other copiers have written. Creates the topic if it is missing.
-    pub(super) async fn refresh(&self) -> anyhow::Result<()> {
+    pub async fn refresh(&self) -> anyhow::Result<()> {
         if read(&self.admin, &self.state).await? {
             return Ok(());
         }
@@ -69,7 +74,7 @@ impl StateTopic {
     }
 
     /// Returns once the changes are durable. After an error, some of them may be.
-    pub(super) fn write(&self, changes: Vec<Change>) -> LocalBoxFuture<'_, anyhow::Result<()>> {
+    pub fn write(&self, changes: Vec<Change>) -> LocalBoxFuture<'_, anyhow::Result<()>> {
         const FAILED: &str = "cannot write the copier's state topic";
         Box::pin(async move {
             let mut deliveries = Vec::with_capacity(changes.len());
@@ -148,4 +153,39 @@ async fn read_to_end(admin: &Admin, state: &RefCell<State>) -> anyhow::Result<bo
             state.position.1 = fetched.next_offset;
         }
     }
+}
+
+/// The state of the source's own mirrors, if the source is Corelog and has any.
+pub async fn read_at_source(source: &Source) -> anyhow::Result<Option<State>> {
+    let read = Box::pin(read_all_at_source(source)).await;
+    read.context("cannot read the source's `__corelog_mirror`, on which its user needs Read")
+}
+
+async fn read_all_at_source(source: &Source) -> anyhow::Result<Option<State>> {
+    let topics = &SourceTopics::new(source.metadata(Some(&[STATE_TOPIC])).await?);
+    if topics
+        .0
+        .values()
+        .all(|it| it.error == Some(ErrorCode::UnknownTopicOrPartition))
+    {
+        return Ok(None);
+    }
+    let partitions = [TopicPartition::new(STATE_TOPIC, PartitionIndex::ZERO)];
+    let offset = async |spec| {
+        let listed = topics.offsets(source, &partitions, spec).await;
+        listed[&partitions[0]].clone().map_err(anyhow::Error::msg)
+    };
+    let (mut next, end) = (
+        offset(OffsetSpec::Earliest).await?,
+        offset(OffsetSpec::Latest).await?,
+    );
+    let (reader, mut state) = (
+        SourceReader::new(source, topics, &partitions[0])?,
+        State::default(),
+    );
+    while next < end {
+        let apply = &mut |it: &Record<'_>| state.apply(it.key.unwrap_or_default(), it.value);
+        next = reader.read(next, FETCH_BYTES, apply).await?;
+    }
+    Ok(Some(state))
 }

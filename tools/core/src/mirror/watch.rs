@@ -8,16 +8,19 @@ use corelog_client::{Admin, AdminError, Mirror};
 use corelog_collections::DynSort;
 use corelog_telemetry::TroubleKind;
 use futures_util::future::LocalBoxFuture;
-use indicatif::{HumanCount, HumanDuration};
+use indicatif::HumanDuration;
 
-use super::problem::Problem;
-use super::state::{SILENCE_MS, State};
-use super::{Millis, now, some_of, state_topic};
+use super::problem::{Problem, describe_skipped};
+use super::state::{Report, SILENCE_MS, State};
+use super::{Millis, now, some_of, state_topic, time_of};
 
 const RETRIED: &str = "the copier continues by itself once the cause is gone; if the source is \
     lost, run `corelog mirror failover`";
 const START_COPIER: &str = "check that `corelog mirror run` runs, selects the topic, and can write \
     to this cluster";
+
+/// How long skipped records are a finding. Nothing brings them back.
+const SKIPPED_MS: Millis = 24 * 3_600_000;
 
 /// The mirrors and their state at one moment.
 pub struct Snapshot {
@@ -118,10 +121,11 @@ impl Snapshot {
         let report = self.state.report(mirror.id);
         if mirror.promoted_epoch.is_some() {
             // A promoted topic needs neither its copier nor its source.
-            let report =
-                report.filter(|it| it.promoted_ends.is_some() && self.age(it.at).is_none())?;
-            let lag = report.lag.filter(|it| *it > 0)?;
-            return Some((TroubleKind::MirrorIncomplete, left_behind(lag)));
+            let report = self.report_since_promotion(mirror)?;
+            return Some((TroubleKind::MirrorIncomplete, report.left_behind()?));
+        }
+        if mirror.is_being_reversed() {
+            return Some((TroubleKind::MirrorStopped, Problem::being_reversed()));
         }
         if let Some(stop) = self.state.stop(mirror.id) {
             return Some((TroubleKind::MirrorStopped, stop.clone()));
@@ -149,8 +153,40 @@ impl Snapshot {
                 RETRIED,
             );
         }
-        let age = self.age(report.reached_at?)?;
-        stalled(format!("the source was last reached {age} ago"), RETRIED)
+        if let Some(age) = report.reached_at.and_then(|it| self.age(it)) {
+            return stalled(format!("the source was last reached {age} ago"), RETRIED);
+        }
+        if let (Some(complete_at), None) = (report.complete_at, report.seconds_left)
+            && self.age(complete_at).is_some()
+        {
+            return stalled(
+                format!(
+                    "it was last complete as of {}, and its lag does not shrink",
+                    time_of(complete_at)
+                ),
+                "raise --rate or the copier's quota at the source, or divide the topics among several copiers",
+            );
+        }
+        Some((TroubleKind::MirrorIncomplete, self.skipped(mirror)?))
+    }
+
+    /// A running copier's report on a promoted topic, once it has compared the topic with its source.
+    pub fn report_since_promotion(&self, mirror: &Mirror) -> Option<&Report> {
+        let report = self.state.report(mirror.id);
+        report.filter(|it| it.promoted_ends.is_some() && self.age(it.at).is_none())
+    }
+
+    fn skipped(&self, mirror: &Mirror) -> Option<Problem> {
+        let skipped = self.state.mirrors.get(&mirror.id)?.skipped.iter();
+        let (index, latest) = skipped.max_by_key(|(index, it)| (it.at, **index))?;
+        latest.at.filter(|it| self.at - it < SKIPPED_MS)?;
+        Some(Problem::new(
+            format!(
+                "in partition {index}, {}",
+                describe_skipped(latest.start_offset, latest.end_offset)
+            ),
+            "raise the source's retention, or --rate. This finding ends after a day",
+        ))
     }
 
     /// `None` if `time` is recent.
@@ -161,16 +197,13 @@ impl Snapshot {
     }
 }
 
-pub(super) fn left_behind(offsets: u64) -> Problem {
-    Problem::new(
-        format!(
-            "the source has records that the promoted topic lacks ({} in all)",
-            HumanCount(offsets)
-        ),
-        "move the producers that still write to the source, and produce those records here; then \
-         leave the topic out with --exclude, or export it at the source and only then delete it \
-         there: the source may have committed transactions that a failover has aborted here",
-    )
+impl Report {
+    /// What the source of a promoted topic still has.
+    pub(super) fn left_behind(&self) -> Option<Problem> {
+        let groups = &self.groups_left_behind;
+        let records = self.lag.filter(|it| *it > 0).map(Problem::left_behind);
+        records.or_else(|| (!groups.is_empty()).then(|| Problem::groups_left_behind(groups)))
+    }
 }
 
 #[cfg(test)]
@@ -178,7 +211,6 @@ mod tests {
     use corelog_client::{LeaderEpoch, TopicId};
 
     use super::super::problem::Failure;
-    use super::super::state::Report;
     use super::*;
 
     /// The findings at the 100th second, for two mirrors with the same report.
@@ -224,6 +256,19 @@ mod tests {
         assert_eq!(
             found(false, |it| it.at = 40_000),
             "mirrors a, b: the copier has been silent for 60 seconds"
+        );
+    }
+
+    #[test]
+    fn a_lag_is_reported_once_it_is_a_minute_old_and_does_not_shrink() {
+        assert_eq!(found(false, |it| it.complete_at = Some(41_000)), "");
+        assert!(
+            found(false, |it| it.complete_at = Some(3000)).contains("as of 1970-01-01T00:00:03Z")
+        );
+        assert_eq!(
+            found(false, |it| (it.complete_at, it.seconds_left) =
+                (Some(0), Some(9))),
+            ""
         );
     }
 

@@ -71,6 +71,7 @@ fn row(name: &str, topic: &Topic, max_groups: usize, latest: &Latest) -> Value {
     json!({
         "name": name,
         "internal": topic.internal,
+        "mirror": latest.sample.is_mirror(name),
         "partitions": topic.partitions.len(),
         "replication_factor": topic.replication_factor,
         "under_replicated": topic.under_replicated,

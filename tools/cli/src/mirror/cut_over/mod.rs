@@ -3,26 +3,32 @@
 //! A topic's promotion is one metadata record. What precedes and follows it can be repeated, so an
 //! interrupted command is completed by running it again.
 
+mod promotion;
 mod readiness;
 
-use std::collections::HashMap;
 use std::io;
 use std::process::ExitCode;
 
 use anyhow::{Context, anyhow, bail};
-use corelog_cli_core::mirror::partitions_of;
+use corelog_cli_core::mirror::groups::GroupCopy;
+use corelog_cli_core::mirror::offsets::copied_ends;
+use corelog_cli_core::mirror::source::Source;
+use corelog_cli_core::mirror::state::AbortedTransaction;
+use corelog_cli_core::mirror::state_topic::StateTopic;
 use corelog_cli_core::mirror::watch::Snapshot;
-use corelog_client::{
-    Admin, Mirror, Offset, PartitionIndex, ProducerDescription, ProducerId, TopicPartition,
-};
+use corelog_cli_core::mirror::{Millis, partitions_of, some_of, time_of};
+use corelog_client::{Admin, Mirror};
 use serde::Serialize;
+use tokio::time::timeout;
 
-use super::arguments::{ChosenMirrors, FailoverArguments, PromoteArguments};
-use super::status::{Status, describe_moved, require_mirror};
+use super::arguments::{FailoverArguments, PromoteArguments};
+use super::comparison::{Comparison, Differences, is_complete, shortfall};
+use super::status::{Status, choose, describe_moved};
 use crate::admin::connect;
 use crate::args::{Format, Global, UsageError};
 use crate::confirmation;
 use crate::output::{self, TextWriter};
+use promotion::make_writable;
 
 const OLD_SOURCE: &str = "it may lack records of acks=1 that the source has not replicated, which \
     Corelog below feature level 4 may not reveal: keep `corelog mirror run` running until all of the \
@@ -36,19 +42,16 @@ struct Outcome {
     already_promoted: bool,
     /// The last known number of offsets that the topic lacks.
     lag: Option<u64>,
+    /// The topic has all that the source had at this time, in milliseconds since 1970.
+    complete_as_of: Option<Millis>,
     moved_groups: Vec<String>,
     /// They have copied offsets here, and none at the source.
     stale_groups: Vec<String>,
     warning: Option<String>,
     aborted_transactions: Vec<AbortedTransaction>,
     error: Option<String>,
-}
-
-#[derive(Serialize)]
-struct AbortedTransaction {
-    partition: PartitionIndex,
-    producer_id: ProducerId,
-    first_offset: Offset,
+    /// Of the two clusters. Only the first topic has any.
+    differences: Differences,
 }
 
 pub(super) async fn promote(
@@ -63,34 +66,143 @@ pub(super) async fn promote(
     }
     let source = arguments.source.open()?;
     let admin = connect(global).await?;
-    let snapshot = choose(&admin, &arguments.chosen).await?;
-    let ready = readiness::wait(&source, &admin, &snapshot, arguments, global.format).await;
-    let mut differences = ready.context("nothing was promoted")?;
-    let mut outcomes = make_writable(&admin, &snapshot).await?;
+    let snapshot = choose(&admin, &arguments.chosen.topics).await?;
+    let state = StateTopic::connect(&admin, global).await?;
+    let ready = readiness::wait(&source, &admin, &state, &snapshot, arguments, global.format).await;
+    let mut remarks = ready.context("nothing was promoted")?;
+    let mut outcomes = make_writable(&admin, &state, &snapshot, &|_| false).await?;
     for (outcome, mirror) in outcomes
         .iter_mut()
         .zip(&snapshot.mirrors)
         .filter(|it| !it.0.already_promoted)
     {
-        outcome.lag = Some(0);
-        outcome.moved_groups = differences
+        outcome.moved_groups = remarks
             .moved
             .remove(mirror.name.as_str())
             .unwrap_or_default();
-        outcome.stale_groups = differences
+        outcome.stale_groups = remarks
             .stale
             .remove(mirror.name.as_str())
             .unwrap_or_default();
-        let outdated = snapshot
-            .problem_of(mirror)
-            .map(|(_, it)| format!("its settings and ACLs may be outdated: {}", it.what));
-        let old_source = differences
-            .may_lack_unreplicated
-            .then(|| OLD_SOURCE.to_owned());
-        let warnings = outdated.into_iter().chain(old_source);
-        outcome.warning = warnings.reduce(|first, second| format!("{first}; {second}"));
+        if let Some((_, problem)) = snapshot.problem_of(mirror) {
+            outcome.warn(format!("its status had a finding: {}", problem.what));
+        }
+        if let Some(error) = remarks.uncompared.remove(&mirror.name) {
+            outcome.warn(error);
+        }
+        if remarks.may_lack_unreplicated {
+            outcome.warn(OLD_SOURCE.to_owned());
+        }
+    }
+    let checked = timeout(
+        arguments.timeout,
+        check_promoted(&source, &admin, &state, arguments, &mut outcomes),
+    )
+    .await;
+    let differences = checked
+        .unwrap_or_else(|_| Err(anyhow!("the timeout of {:?} has passed", arguments.timeout)));
+    match differences {
+        // They concern the clusters, and JSON has only a list of topics.
+        Ok(differences) => {
+            let mut problems = differences.0.iter().filter(|it| it.is_problem);
+            if let Some(it) = problems.find(|it| matches!(it.kind, "group_offsets" | "unknown")) {
+                outcomes[0].error.get_or_insert(format!(
+                    "it is writable, but {}: {}",
+                    it.what,
+                    some_of(&it.items)
+                ));
+            }
+            outcomes[0].differences = differences;
+        }
+        Err(error) => {
+            let error = format!(
+                "it is writable, but the clusters cannot be compared, so run the command again: {error:#}"
+            );
+            for outcome in outcomes.iter_mut().filter(|it| it.promoted) {
+                outcome.error.get_or_insert_with(|| error.clone());
+            }
+        }
     }
     print(&outcomes, global.format)
+}
+
+/// An application that has written a promoted topic may read any other mirror. So this copies the
+/// groups of all mirrors once more, and then compares the clusters.
+async fn check_promoted(
+    source: &Source,
+    admin: &Admin,
+    state: &StateTopic,
+    arguments: &PromoteArguments,
+    outcomes: &mut [Outcome],
+) -> anyhow::Result<Differences> {
+    source
+        .metadata(Some(&[]))
+        .await
+        .context("cannot read the source")?;
+    let Snapshot {
+        mut mirrors,
+        state: stored,
+        ..
+    } = Snapshot::take(admin, None).await?;
+    let is_chosen = |mirror: &Mirror| {
+        outcomes
+            .iter()
+            .any(|it| it.promoted && it.topic == mirror.name)
+    };
+    let is_copied = |it: &Mirror| {
+        it.source_cluster_id == source.cluster_id()
+            && it.promoted_epoch.is_none()
+            && stored.stop(it.id).is_none()
+    };
+    mirrors.retain(|it| is_chosen(it) || is_copied(it));
+    let excluded_groups = &arguments.source.excluded_groups;
+    let comparison = Comparison {
+        source,
+        admin,
+        mirrors: &mirrors,
+        state: &stored,
+        excluded_groups,
+    };
+    let ends = comparison.ends().await?;
+    let mut inputs = Vec::new();
+    for (mirror, found) in mirrors.iter().zip(&ends.topics) {
+        if let Some(outcome) = outcomes
+            .iter_mut()
+            .find(|it| it.promoted && it.topic == mirror.name)
+        {
+            let shortfall = shortfall(mirror, found);
+            (outcome.lag, outcome.complete_as_of) =
+                (found.lag(), is_complete(mirror, found).then_some(ends.at));
+            outcome.error = outcome.error.take().or(shortfall);
+        } else if found.lag().is_some() {
+            inputs.push(mirror.clone());
+        }
+    }
+
+    let copied = copied_ends(admin, &inputs).await;
+    let inputs = inputs.into_iter().map(|it| {
+        let ends = partitions_of(&it)
+            .map(|it| copied[&it].clone().ok())
+            .collect();
+        (it.name.as_str().into(), (it, ends))
+    });
+    let copy = GroupCopy {
+        source,
+        admin,
+        state,
+        mirrors: inputs.collect(),
+        excluded: excluded_groups,
+        require_stable: true,
+    };
+    let groups = source.groups().await.groups;
+    // The comparison shows what has failed.
+    if state.refresh().await.is_ok() {
+        drop(copy.copy_settings(&groups).await);
+        if !copy.mirrors.is_empty() {
+            copy.run(groups).await;
+        }
+    }
+    Ok(comparison.all_else(&ends).await)
 }
 
 pub(super) async fn fail_over(
@@ -98,8 +210,8 @@ pub(super) async fn fail_over(
     global: &Global,
 ) -> anyhow::Result<ExitCode> {
     let admin = connect(global).await?;
-    let snapshot = choose(&admin, &arguments.chosen).await?;
-    let status = Status::of(&admin, &snapshot).await;
+    let snapshot = choose(&admin, &arguments.chosen.topics).await?;
+    let status = Status::of(&admin, &snapshot, arguments.source.as_ref()).await?;
     if !arguments.yes
         && snapshot
             .mirrors
@@ -113,106 +225,35 @@ pub(super) async fn fail_over(
         );
         confirmation::ask()?;
     }
-    let mut outcomes = make_writable(&admin, &snapshot).await?;
+    let state = StateTopic::connect(&admin, global).await?;
+    let has_stopped = |it: &Mirror| status.finding_of(&it.name).is_some_and(|it| it.1);
+    let mut outcomes = make_writable(&admin, &state, &snapshot, &has_stopped).await?;
     for (outcome, row) in outcomes.iter_mut().zip(&status.mirrors) {
-        outcome.lag = row.lag;
+        (outcome.lag, outcome.complete_as_of) = (row.lag, row.complete_as_of);
+        match status
+            .finding_of(&outcome.topic)
+            .filter(|_| !outcome.already_promoted)
+        {
+            // Whoever names a stopped mirror has chosen to keep its records.
+            Some((what, true)) if arguments.chosen.topics.is_empty() => {
+                outcome
+                    .error
+                    .get_or_insert(format!("it is writable, but copying had stopped: {what}"));
+            }
+            Some((what, true)) => outcome.warn(format!("copying had stopped: {what}")),
+            Some((what, false)) => outcome.warn(what.to_owned()),
+            None => {}
+        }
     }
     print(&outcomes, global.format)
 }
 
-async fn choose(admin: &Admin, chosen: &ChosenMirrors) -> anyhow::Result<Snapshot> {
-    let mut snapshot = Snapshot::take(admin, None).await?;
-    snapshot.narrow(&chosen.topics);
-    chosen
-        .topics
-        .iter()
-        .try_for_each(|it| require_mirror(&snapshot, it))?;
-    if snapshot.mirrors.is_empty() {
-        bail!("this cluster has no mirrors: --brokers must name the cluster that has the copy");
-    }
-    Ok(snapshot)
-}
-
-/// Returns an outcome for each mirror, in their order, and then one for each topic that has none.
-async fn make_writable(admin: &Admin, snapshot: &Snapshot) -> anyhow::Result<Vec<Outcome>> {
-    const REPEAT: &str = "the promotion may be incomplete, so run the command again";
-    let mirrors = &snapshot.mirrors;
-    let ids = Vec::from_iter(mirrors.iter().map(|it| it.id));
-    let results = admin.promote_mirrors(&ids).await.context(REPEAT)?;
-    let promoted = Vec::from_iter(results.iter().flatten().cloned());
-    let mut open = open_transactions(admin, &promoted).await.context(REPEAT)?;
-    let mut outcomes = Vec::new();
-    for (mirror, result) in mirrors.iter().zip(results) {
-        let mut outcome = Outcome {
-            topic: mirror.name.clone(),
-            promoted: result.is_ok(),
-            already_promoted: mirror.promoted_epoch.is_some(),
-            error: result.as_ref().err().map(ToString::to_string),
-            ..Outcome::default()
-        };
-        for partition in result.iter().flat_map(partitions_of) {
-            let open = open
-                .remove(&partition)
-                .expect("each partition has a result");
-            if let Err(error) = outcome.abort(admin, &partition, open).await {
-                outcome.error = Some(format!(
-                    "a copied transaction may still be open, so run the command again: {error:#}"
-                ));
-            }
-        }
-        outcomes.push(outcome);
-    }
-    let refused = snapshot
-        .refusals()
-        .filter(|(topic, _)| mirrors.iter().all(|it| it.name != **topic));
-    outcomes.extend(refused.map(|(topic, problem)| Outcome {
-        topic: topic.clone(),
-        error: Some(format!("it has no mirror: {problem}")),
-        ..Outcome::default()
-    }));
-    Ok(outcomes)
-}
-
-type OpenTransactions = anyhow::Result<Vec<ProducerDescription>>;
-
-/// The transactions that began in the copied records. No coordinator of this cluster knows them.
-async fn open_transactions(
-    admin: &Admin,
-    mirrors: &[Mirror],
-) -> anyhow::Result<HashMap<TopicPartition, OpenTransactions>> {
-    let partitions = Vec::from_iter(mirrors.iter().flat_map(partitions_of));
-    let ends = admin.mirror_ends(mirrors).await;
-    let described = admin.describe_producers(&partitions).await?.into_iter();
-    let open = described.map(|(partition, producers)| {
-        let open = match (producers, &ends[&partition]) {
-            (Ok(mut producers), Ok(end)) => {
-                producers.retain(|it| it.open_since.is_some_and(|first| first < *end));
-                Ok(producers)
-            }
-            (Err(error), _) => Err(error.into()),
-            (_, Err(error)) => Err(anyhow!("{error}")),
-        };
-        (partition, open)
-    });
-    Ok(open.collect())
-}
-
 impl Outcome {
-    async fn abort(
-        &mut self,
-        admin: &Admin,
-        partition: &TopicPartition,
-        open: OpenTransactions,
-    ) -> anyhow::Result<()> {
-        for producer in open? {
-            admin.abort_transaction(partition, &producer).await?;
-            self.aborted_transactions.push(AbortedTransaction {
-                partition: partition.partition,
-                producer_id: producer.producer_id,
-                first_offset: producer.open_since.unwrap_or_default(),
-            });
-        }
-        Ok(())
+    fn warn(&mut self, warning: String) {
+        self.warning = Some(match self.warning.take() {
+            Some(first) => format!("{first}; {warning}"),
+            None => warning,
+        });
     }
 
     fn write(&self, out: &mut TextWriter) -> io::Result<()> {
@@ -222,6 +263,9 @@ impl Outcome {
             _ if self.already_promoted => writeln!(out, "{topic} was promoted already")?,
             Some(lag) => writeln!(out, "promoted {topic}; its last known lag is {lag}")?,
             None => writeln!(out, "promoted {topic}; its lag is unknown")?,
+        }
+        if let Some(time) = self.complete_as_of {
+            writeln!(out, "  it is complete as of {}", time_of(time))?;
         }
         for it in &self.aborted_transactions {
             writeln!(
@@ -250,7 +294,8 @@ impl Outcome {
 
 fn print(outcomes: &[Outcome], format: Format) -> anyhow::Result<ExitCode> {
     let printed = output::print(format, &outcomes, |out| {
-        outcomes.iter().try_for_each(|it| it.write(out))
+        outcomes.iter().try_for_each(|it| it.write(out))?;
+        outcomes.iter().try_for_each(|it| it.differences.write(out))
     });
     let mut code = ExitCode::SUCCESS;
     for Outcome { topic, error, .. } in outcomes {

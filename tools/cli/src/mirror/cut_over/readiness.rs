@@ -1,69 +1,56 @@
 //! Waits until mirrors can be promoted without a loss.
 
 use std::collections::HashMap;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, anyhow, bail, ensure};
+use corelog_cli_core::mirror::ends::{Ends, PartitionEnds, TopicEnds};
 use corelog_cli_core::mirror::groups::{GroupCopy, GroupsByTopic};
-use corelog_cli_core::mirror::offsets::{SourceTopics, copied_ends};
-use corelog_cli_core::mirror::partitions_of;
-use corelog_cli_core::mirror::problem::{Problem, Stop};
-use corelog_cli_core::mirror::source::topics::OffsetSpec;
-use corelog_cli_core::mirror::source::{Source, SourceError};
+use corelog_cli_core::mirror::source::Source;
+use corelog_cli_core::mirror::state_topic::StateTopic;
 use corelog_cli_core::mirror::watch::Snapshot;
 use corelog_client::{Admin, Mirror, Offset, TopicPartition};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::args::Format;
 use crate::mirror::arguments::PromoteArguments;
-use crate::output;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
-const NOTICE_INTERVAL: Duration = Duration::from_secs(5);
+use crate::mirror::comparison::Comparison;
+use crate::mirror::waiting::{self, refused};
 
 /// How the mirrors' group offsets and records may still differ from the source's.
 #[derive(Default)]
-pub(super) struct Differences {
+pub(super) struct Remarks {
     pub(super) moved: GroupsByTopic,
     pub(super) stale: GroupsByTopic,
     pub(super) may_lack_unreplicated: bool,
+    /// Why a topic's last records were not compared, by its name.
+    pub(super) uncompared: HashMap<String, String>,
 }
-
-/// An error that waiting does not cure.
-#[derive(Debug)]
-struct Refused(String, String);
-
-impl fmt::Display for Refused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.0, self.1)
-    }
-}
-
-impl std::error::Error for Refused {}
 
 struct Readiness<'a> {
     source: &'a Source,
     admin: &'a Admin,
+    state: &'a StateTopic,
     snapshot: &'a Snapshot,
     arguments: &'a PromoteArguments,
     mirrors: Vec<Mirror>,
-    ends: SourceEnds,
+    idleness: Idleness,
     /// The groups whose offsets were copied since the mirrors became complete. With many
     /// transactional groups, all are hardly ever stable at once.
     copied_groups: HashMap<String, Vec<Arc<str>>>,
-    differences: Differences,
+    remarks: Remarks,
 }
 
 /// Returns once the mirrors have all of their source's records and group offsets.
 pub(super) async fn wait(
     source: &Source,
     admin: &Admin,
+    state: &StateTopic,
     snapshot: &Snapshot,
     arguments: &PromoteArguments,
     format: Format,
-) -> anyhow::Result<Differences> {
+) -> anyhow::Result<Remarks> {
     let mirrors = snapshot
         .mirrors
         .iter()
@@ -71,48 +58,26 @@ pub(super) async fn wait(
     let mut readiness = Readiness {
         source,
         admin,
+        state,
         snapshot,
         mirrors: mirrors.cloned().collect(),
-        ends: SourceEnds {
-            idle: arguments.idle,
-            ..SourceEnds::default()
+        idleness: Idleness {
+            needed: arguments.idle,
+            ..Idleness::default()
         },
         arguments,
         copied_groups: HashMap::new(),
-        differences: Differences::default(),
+        remarks: Remarks::default(),
     };
-    if readiness.mirrors.is_empty() {
-        return Ok(readiness.differences);
+    if !readiness.mirrors.is_empty() {
+        check_not_stopped(snapshot, &readiness.mirrors)?;
+        readiness.compare_records(format).await?;
+        waiting::until(arguments.timeout, format, async || {
+            readiness.attempt().await
+        })
+        .await?;
     }
-    check_not_stopped(snapshot, &readiness.mirrors)?;
-    let mut reason = anyhow!("the source or this cluster does not answer");
-    let polling = async {
-        let mut next_notice = Instant::now();
-        while let Err(error) = readiness.attempt().await {
-            if error.is::<Refused>()
-                || error
-                    .downcast_ref()
-                    .is_some_and(|it: &SourceError| !it.is_retriable())
-            {
-                return Err(error);
-            }
-            if format == Format::Text && Instant::now() >= next_notice {
-                output::print_stderr(format_args!("corelog: waiting: {}", output::chain(&error)));
-                next_notice = Instant::now() + NOTICE_INTERVAL;
-            }
-            reason = error;
-            sleep(POLL_INTERVAL).await;
-        }
-        Ok(())
-    };
-    match timeout(arguments.timeout, polling).await {
-        Ok(result) => result.map(|()| readiness.differences),
-        Err(_) => Err(reason).context(format!("the timeout of {:?} has passed", arguments.timeout)),
-    }
-}
-
-fn refused(topic: &str, problem: &Problem) -> anyhow::Error {
-    Refused(topic.to_owned(), problem.to_string()).into()
+    Ok(readiness.remarks)
 }
 
 fn check_not_stopped(snapshot: &Snapshot, mirrors: &[Mirror]) -> anyhow::Result<()> {
@@ -122,86 +87,86 @@ fn check_not_stopped(snapshot: &Snapshot, mirrors: &[Mirror]) -> anyhow::Result<
     stop.map_or(Ok(()), Err)
 }
 
+fn check_known(mirrors: &[Mirror], ends: &Ends) -> anyhow::Result<()> {
+    mirrors
+        .iter()
+        .zip(&ends.topics)
+        .try_for_each(|(Mirror { name, .. }, it)| match it {
+            TopicEnds::Known(_) => Ok(()),
+            TopicEnds::Unknown(error) => Err(anyhow!("{name}: {error}")),
+            TopicEnds::Unrelated(problem) => Err(refused(name, problem)),
+        })
+}
+
 impl Readiness<'_> {
-    async fn attempt(&mut self) -> anyhow::Result<()> {
-        if let Err(error) = self.check_records().await {
-            self.copied_groups.clear();
-            return Err(error);
+    /// Once is enough, because a copier checks that what it appends continues these records.
+    async fn compare_records(&mut self, format: Format) -> anyhow::Result<()> {
+        let (comparison, limit) = (self.comparison(), self.arguments.timeout);
+        let mut ends = waiting::until(limit, format, async || self.known_ends().await).await?;
+        let compared = timeout(limit, comparison.records(&mut ends, false)).await;
+        let failure = compared
+            .context("it takes longer than --timeout")
+            .and_then(|it| it)
+            .err();
+        for (mirror, found) in self.mirrors.iter().zip(&ends.topics) {
+            let error = match (found, &failure) {
+                (TopicEnds::Unrelated(problem), _) => return Err(refused(&mirror.name, problem)),
+                (TopicEnds::Unknown(error), _) => error.clone(),
+                (TopicEnds::Known(_), Some(error)) => {
+                    format!("cannot compare the last records: {error:#}")
+                }
+                (TopicEnds::Known(_), None) => continue,
+            };
+            // Nothing else shows that such a topic was created again.
+            ensure!(
+                !mirror.source_topic_id.is_zero(),
+                "{}: {error}",
+                mirror.name
+            );
+            self.remarks.uncompared.insert(mirror.name.clone(), error);
         }
-        self.differences.may_lack_unreplicated = self.source.may_hide_log_end().await?;
-        self.copy_groups().await?;
+        Ok(())
+    }
+
+    async fn attempt(&mut self) -> anyhow::Result<()> {
+        let ends = self
+            .check_ends()
+            .await
+            .inspect_err(|_| self.copied_groups.clear())?;
+        self.remarks.may_lack_unreplicated = self.source.may_hide_log_end().await?;
+        self.copy_groups(&ends).await?;
         let snapshot = Snapshot::take(self.admin, Some(self.snapshot)).await?;
         check_not_stopped(&snapshot, &self.mirrors)?;
         if let Some(error) = snapshot.error {
             bail!(error);
         }
-        self.check_records()
+        self.check_ends()
             .await
+            .map(drop)
             .inspect_err(|_| self.copied_groups.clear())
     }
 
-    async fn check_records(&mut self) -> anyhow::Result<()> {
-        let topics = self.source_topics().await?;
-        let partitions = Vec::from_iter(self.mirrors.iter().flat_map(partitions_of));
-        // In this order, an intact source is never behind its mirror.
-        let copied = copied_ends(self.admin, &self.mirrors).await;
-        let stable = topics
-            .offsets(self.source, &partitions, OffsetSpec::LastStable)
-            .await;
-        let ends = topics
-            .offsets(self.source, &partitions, OffsetSpec::Latest)
-            .await;
-        let written = topics
-            .offsets(self.source, &partitions, OffsetSpec::LogEnd)
-            .await;
-        let mut seen = Vec::with_capacity(partitions.len());
-        for partition in partitions {
-            let [copied, stable, end, written] = [&copied, &stable, &ends, &written].map(|it| {
-                it[&partition]
-                    .clone()
-                    .map_err(|it| anyhow!("{partition}: {it}"))
-            });
-            seen.push(Seen {
-                copied: copied?,
-                stable: stable?,
-                end: end?,
-                written: written?,
-                partition,
-            });
+    fn comparison(&self) -> Comparison<'_> {
+        Comparison {
+            source: self.source,
+            admin: self.admin,
+            mirrors: &self.mirrors,
+            state: &self.snapshot.state,
+            excluded_groups: &self.arguments.source.excluded_groups,
         }
-        self.ends
-            .obstacle(seen, Instant::now())
-            .map_or(Ok(()), |it| Err(anyhow!(it)))
     }
 
-    async fn source_topics(&mut self) -> anyhow::Result<SourceTopics> {
-        let names = Vec::from_iter(self.mirrors.iter().map(|it| it.name.as_str()));
-        let metadata = self
-            .source
-            .metadata(Some(&names))
-            .await
-            .context("cannot read the source (`corelog mirror failover` needs none)")?;
-        let cluster_id = metadata.cluster_id.clone();
-        let topics = SourceTopics::new(metadata);
-        for mirror in &mut self.mirrors {
-            let name = mirror.name.as_str();
-            if mirror.source_cluster_id != cluster_id {
-                return Err(refused(
-                    name,
-                    &Problem::other_cluster(&mirror.source_cluster_id, &cluster_id),
-                ));
-            }
-            let topic = topics
-                .0
-                .get(name)
-                .ok_or(SourceError::Invalid("too few topics"))?;
-            if let Some(problem) = Problem::of_source_topic(mirror, topic) {
-                return Err(refused(name, &problem));
-            }
-            if topic.error.is_none() && topic.partitions.len() < mirror.partitions as usize {
-                bail!("{name} has fewer partitions at the source; add them there");
-            }
-            if topic.partitions.len() > mirror.partitions as usize {
+    async fn known_ends(&self) -> anyhow::Result<Ends> {
+        let ends = self.comparison().ends().await;
+        let ends = ends.context("`corelog mirror failover` needs no source")?;
+        check_known(&self.mirrors, &ends).map(|()| ends)
+    }
+
+    async fn check_ends(&mut self) -> anyhow::Result<Ends> {
+        let ends = self.known_ends().await?;
+        for (mirror, found) in self.mirrors.iter_mut().zip(&ends.topics) {
+            if found.partitions().len() > mirror.partitions as usize {
+                let name = mirror.name.as_str();
                 mirror.partitions =
                     self.admin.list_partitions(&[name]).await?.remove(0)?.len() as i32;
                 bail!(
@@ -209,24 +174,29 @@ impl Readiness<'_> {
                 );
             }
         }
-        Ok(topics)
+        let partitions = Vec::from_iter(ends.topics.iter().flat_map(TopicEnds::partitions));
+        match self.idleness.obstacle(&partitions, Instant::now()) {
+            Some(obstacle) => bail!(obstacle),
+            None => Ok(ends),
+        }
     }
 
-    async fn copy_groups(&mut self) -> anyhow::Result<()> {
-        let mut ends = self.ends.seen.iter().map(|it| Some(it.end));
-        let mirrors = self.mirrors.iter().map(|it| {
-            let ends = ends.by_ref().take(it.partitions as usize).collect();
+    async fn copy_groups(&mut self, ends: &Ends) -> anyhow::Result<()> {
+        let mirrors = self.mirrors.iter().zip(&ends.topics).map(|(it, ends)| {
+            let ends = ends.partitions().iter().map(|it| Some(it.end)).collect();
             (it.name.as_str().into(), (it.clone(), ends))
         });
+        self.state.refresh().await?;
         let copy = GroupCopy {
             source: self.source,
             admin: self.admin,
+            state: self.state,
             mirrors: mirrors.collect(),
             excluded: &self.arguments.source.excluded_groups,
             require_stable: true,
         };
         if self.copied_groups.is_empty() {
-            self.differences.moved.clear();
+            self.remarks.moved.clear();
         }
         let mut listed = self.source.groups().await;
         if let Some(error) = listed.error {
@@ -237,94 +207,48 @@ impl Readiness<'_> {
             .retain(|it| !self.copied_groups.contains_key(&it.id));
         let mut copied = copy.run(listed.groups).await;
         for (topic, groups) in copied.moved {
-            self.differences
-                .moved
-                .entry(topic)
-                .or_default()
-                .extend(groups);
+            self.remarks.moved.entry(topic).or_default().extend(groups);
         }
         self.copied_groups.extend(copied.topics);
         if let Some((_, error)) = copied.failed.pop() {
             return Err(error);
         }
-        self.differences.stale = copy.stale(&self.copied_groups).await?;
+        self.remarks.stale = copy.stale(&self.copied_groups).await?;
         Ok(())
     }
 }
 
-/// One partition's offsets: the mirror's end, and the source's last stable offset, high
-/// watermark and log end.
-struct Seen {
-    partition: TopicPartition,
-    copied: Offset,
-    stable: Offset,
-    end: Offset,
-    written: Offset,
-}
-
 /// Decides whether the producers have stopped and the mirrors are complete.
 #[derive(Default)]
-struct SourceEnds {
-    idle: Duration,
-    seen: Vec<Seen>,
+struct Idleness {
+    needed: Duration,
+    /// The source's log end offsets.
+    seen: Vec<Offset>,
     unchanged_since: Option<Instant>,
     last_written: Option<TopicPartition>,
 }
 
-impl SourceEnds {
-    fn obstacle(&mut self, seen: Vec<Seen>, now: Instant) -> Option<String> {
-        if seen.len() != self.seen.len() {
+impl Idleness {
+    fn obstacle(&mut self, partitions: &[&PartitionEnds], now: Instant) -> Option<String> {
+        let mut pairs = partitions.iter().zip(&self.seen);
+        if partitions.len() != self.seen.len() {
             self.unchanged_since = None;
-        } else if let Some((new, _)) = seen
-            .iter()
-            .zip(&self.seen)
-            .find(|(new, old)| new.written != old.written)
-        {
+        } else if let Some((new, _)) = pairs.find(|(new, old)| new.written != **old) {
             (self.unchanged_since, self.last_written) = (None, Some(new.partition.clone()));
         }
-        self.seen = seen;
-        let is_idle = now - *self.unchanged_since.get_or_insert(now) >= self.idle;
+        self.seen = partitions.iter().map(|it| it.written).collect();
+        let is_idle = now - *self.unchanged_since.get_or_insert(now) >= self.needed;
         if let (false, Some(partition)) = (is_idle, &self.last_written) {
             return Some(format!(
                 "{partition} still gets records at the source; stop its producers"
             ));
         }
         let waiting =
-            || (!is_idle).then(|| format!("the source must get no record for {:?}", self.idle));
-        self.seen.iter().find_map(Seen::obstacle).or_else(waiting)
-    }
-}
-
-impl Seen {
-    fn obstacle(&self) -> Option<String> {
-        let Self {
-            partition,
-            copied,
-            stable,
-            end,
-            written,
-        } = self;
-        if copied > end {
-            Some(format!(
-                "{}: {}",
-                partition.topic,
-                Stop::Diverged(*end).problem(partition.partition)
-            ))
-        } else if end < written {
-            Some(format!(
-                "{partition} has records from offset {end} on that the source has not replicated yet; check its followers"
-            ))
-        } else if stable < end {
-            Some(format!(
-                "a transaction is open at offset {stable} of {partition} at the source; let it end or time out"
-            ))
-        } else if copied < end {
-            Some(format!(
-                "{partition} is copied up to offset {copied} of {end}; `corelog mirror status` shows whether it advances"
-            ))
-        } else {
-            None
-        }
+            || (!is_idle).then(|| format!("the source must get no record for {:?}", self.needed));
+        partitions
+            .iter()
+            .find_map(|it| it.obstacle())
+            .or_else(waiting)
     }
 }
 
@@ -337,9 +261,9 @@ mod tests {
     #[test]
     fn a_mirror_is_ready_once_its_source_is_idle_stable_and_copied() {
         let (start, idle) = (Instant::now(), Duration::from_secs(5));
-        let mut ends = SourceEnds {
-            idle,
-            ..SourceEnds::default()
+        let mut ends = Idleness {
+            needed: idle,
+            ..Idleness::default()
         };
         for (second, offsets, expected) in [
             (0, [9, 9, 9, 9], "must get no record"),
@@ -348,14 +272,15 @@ mod tests {
             (10, [10, 7, 10, 10], "a transaction is open at offset 7"),
             (10, [8, 10, 10, 10], "up to offset 8 of 10"),
             (10, [9, 9, 9, 10], "has not replicated"),
-            (10, [12, 10, 10, 10], "the source lost"),
             (10, [10, 10, 10, 10], "ready"),
         ] {
             let [copied, stable, end, written] = offsets.map(Offset::new);
             let partition = TopicPartition::new("orders", PartitionIndex::ZERO);
             let found = ends.obstacle(
-                vec![Seen {
+                &[&PartitionEnds {
                     partition,
+                    start: Offset::ZERO,
+                    lag: 0,
                     copied,
                     stable,
                     end,

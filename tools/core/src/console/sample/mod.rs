@@ -147,6 +147,12 @@ impl Sample {
         })
     }
 
+    /// Whether the topic is a read-only mirror.
+    pub fn is_mirror(&self, topic: &str) -> bool {
+        let mut mirrors = self.mirrors.iter().flat_map(|it| &it.mirrors);
+        mirrors.any(|it| it.promoted_epoch.is_none() && it.name == topic)
+    }
+
     /// False while any broker is silent, because the listings ask all of them.
     pub(super) fn has_all_coordinators(&self) -> bool {
         self.groups.error.is_none() && self.transactions.error.is_none()

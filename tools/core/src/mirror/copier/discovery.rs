@@ -15,10 +15,11 @@ use crate::mirror::acls::{Acls, not_copied};
 use crate::mirror::arguments::Security;
 use crate::mirror::offsets::SourceTopics;
 use crate::mirror::problem::{Failure, Problem, not_created};
-use crate::mirror::settings::{TOPICS_PER_REQUEST, TopicSettings};
+use crate::mirror::settings::{TOPICS_PER_REQUEST, TopicSettings, delete_retention, own_config};
 use crate::mirror::source::SourceError;
 use crate::mirror::source::metadata::SourceTopic;
-use crate::mirror::{now, some_of};
+use crate::mirror::state::Key;
+use crate::mirror::{Millis, now, some_of};
 use crate::output;
 
 /// Settings are costly to describe, so more topics than this take turns.
@@ -61,8 +62,8 @@ impl Copier<'_> {
         let created = self.create_mirrors(&source, weakness.as_ref()).await;
         self.compare_topics(&mut source).await?;
         let compared = self.compare_settings(&source, prints_notes).await;
-        self.watch_promoted(&source).await;
-        created.and(compared)?;
+        let watched = self.watch_promoted().await;
+        created.and(compared).and(watched)?;
         weakness.map_or(Ok(()), |it| Err(anyhow!("{it}")))
     }
 
@@ -182,11 +183,8 @@ impl Copier<'_> {
                     "leave it out with --exclude, or give --copy-again",
                 ));
             }
-            TopicSettings::new(&described.map_err(unreadable)?).new_mirror(
-                &self.source_cluster_id,
-                topic,
-                self.arguments,
-            )
+            let settings = TopicSettings::new(&described.map_err(unreadable)?);
+            Ok(settings.new_mirror(&self.source_cluster_id, topic, self.arguments))
         }));
         let mirrors = Vec::from_iter(planned.iter().flatten().cloned());
         let mut created = self
@@ -249,7 +247,8 @@ impl Copier<'_> {
             let plans = Vec::from_iter(at_source.into_iter().zip(at_target).map(
                 |(at_source, at_target)| {
                     let settings = TopicSettings::new(&at_source?);
-                    anyhow::Ok((settings.changes(&at_target?), settings))
+                    let own = own_config(&at_target?);
+                    anyhow::Ok((settings.changes(&own), settings, delete_retention(&own)))
                 },
             ));
             let outdated = match plans.iter().flatten().all(|it| it.0.is_empty()) {
@@ -262,8 +261,8 @@ impl Copier<'_> {
                 .filter(|it| !outdated.contains(&it.0))
             {
                 let followed = match plan {
-                    Ok((changes, settings)) => self
-                        .follow(&source.0[name], &settings, &changes)
+                    Ok((changes, settings, earlier_retention)) => self
+                        .follow(&source.0[name], &settings, &changes, earlier_retention)
                         .await
                         .map(|()| settings),
                     Err(error) => Err(error),
@@ -282,7 +281,7 @@ impl Copier<'_> {
         let source = self.source_topics(Some(names)).await?;
         let mirrors = self.admin.mirrors().await?;
         let follows = |it: &&Mirror| {
-            it.promoted_epoch.is_none() && source.id(&it.name) == Some(it.source_topic_id)
+            it.promoted_epoch.is_none() && source.has_id(&it.name, it.source_topic_id)
         };
         let following = Vec::from_iter(mirrors.iter().filter(follows).map(|it| it.name.as_str()));
         Ok(names
@@ -298,15 +297,29 @@ impl Copier<'_> {
         source: &SourceTopic,
         settings: &TopicSettings,
         changes: &[ConfigChange],
+        earlier_retention: Option<Millis>,
     ) -> anyhow::Result<()> {
         let name = &*source.name;
+        let mirror = self.topics.borrow().by_name[name].mirror.clone();
+        // A longer delete.retention.ms does not bring back what the source has dropped.
+        if let Some(earlier) = earlier_retention
+            && settings.delete_retention().is_none_or(|it| it > earlier)
+        {
+            let horizon = self
+                .state
+                .get()
+                .tombstone_horizon(mirror.id)
+                .max(Some(now().saturating_sub(earlier)));
+            self.state
+                .write(vec![Key::TombstoneHorizon(mirror.id).set(&horizon)])
+                .await?;
+        }
         if !changes.is_empty() {
             self.admin.alter_topic_configs(name, changes).await?;
         }
         if source.partitions.len() > self.topics.borrow().by_name[name].partitions.len() {
-            let grown = settings
-                .new_mirror(&self.source_cluster_id, source, self.arguments)
-                .map_err(|it| anyhow!("{it}"))?;
+            let mut grown = settings.new_mirror(&self.source_cluster_id, source, self.arguments);
+            grown.source_topic_id = mirror.source_topic_id;
             self.admin
                 .create_mirrors(&[grown], false)
                 .await?

@@ -58,6 +58,7 @@ pub(super) async fn run(copier: &Copier<'_>, broker: BrokerId) {
         generation: None,
     };
     let (mut writes, mut due, mut next_sweep) = (Writes::default(), None, Instant::now());
+    let mut had_room = true;
     loop {
         fetcher.update_session();
         if fetcher.positions.is_empty() {
@@ -74,8 +75,13 @@ pub(super) async fn run(copier: &Copier<'_>, broker: BrokerId) {
                     .as_ref()
                     .map(|it| it.charge(bytes, Instant::now()));
                 fetcher.accept(&fetched.partitions, bytes, &mut writes);
+                had_room &= bytes <= fetcher.response_bytes() / 2;
                 if Instant::now() >= next_sweep {
-                    fetcher.sweep(&mut writes);
+                    fetcher.sweep(
+                        fetched.is_throttled,
+                        std::mem::replace(&mut had_room, true),
+                        &mut writes,
+                    );
                     next_sweep = Instant::now() + SWEEP_INTERVAL;
                 }
                 if fetched.excess.is_some() {
@@ -115,15 +121,19 @@ impl<'a> Fetcher<'a> {
         let (_, current_leader_epoch) = partition.leader.filter(|it| it.0 == self.broker)?;
         let offset = partition.fetch_offset();
         let epoch = state.epoch_below(topic.mirror.id, name.partition, offset);
+        let limits = [partition.append_limit, partition.fetch_limit];
         Some(FetchPosition {
-            topic_id: Some(topic.mirror.source_topic_id),
+            topic_id: Some(topic.mirror.source_topic_id).filter(|it| !it.is_zero()),
             offset,
             current_leader_epoch,
             last_fetched_epoch: epoch
                 .map(|it| it.epoch)
                 .max(partition.fetched_epoch)
                 .filter(|_| partition.overlaps_source()),
-            max_bytes: partition.append_limit.unwrap_or(MAX_RESPONSE_BYTES) as i32,
+            max_bytes: limits
+                .into_iter()
+                .flatten()
+                .fold(MAX_RESPONSE_BYTES, Ord::min) as i32,
         })
     }
 
@@ -160,7 +170,8 @@ impl<'a> Fetcher<'a> {
             names.dedup();
             let topics = self.copier.source_topics(Some(&names)).await?;
             for it in &mut fetched.partitions {
-                if topics.id(&it.partition.topic) != self.positions[&it.partition].1.topic_id {
+                let id = self.positions[&it.partition].1.topic_id.unwrap_or_default();
+                if !topics.has_id(&it.partition.topic, id) {
                     it.error = Some(ErrorCode::UnknownTopicId);
                 }
             }
@@ -192,6 +203,7 @@ impl<'a> Fetcher<'a> {
                     .epoch_below(id, name.partition, sent.offset)
                     .map(|it| it.epoch),
                 delete_retention: topic.delete_retention,
+                tombstone_horizon: state.tombstone_horizon(id),
                 is_alone: response.records.len() == bytes,
             };
             let partition = topic.partition(name);
@@ -210,7 +222,7 @@ impl<'a> Fetcher<'a> {
         }
     }
 
-    fn sweep(&self, writes: &mut Writes) {
+    fn sweep(&self, is_throttled: bool, had_room: bool, writes: &mut Writes) {
         let (mut topics, state, now) = (
             self.copier.topics.borrow_mut(),
             self.copier.state.get(),
@@ -220,7 +232,12 @@ impl<'a> Fetcher<'a> {
             if let Some(partition) = topics.copying(name, *id).map(|it| it.partition(name))
                 && self.is_current(partition, sent)
             {
-                partition.reached(now);
+                if !is_throttled {
+                    partition.reached(now);
+                }
+                if had_room && partition.starve_if_waiting(now) {
+                    self.copier.partitions_changed();
+                }
                 if let Some(append) = partition.follow_start() {
                     writes.push(name, *id, partition, append, &state);
                 }
@@ -259,10 +276,15 @@ impl Writes {
                 .push(Key::Epoch(id, index, offset).set(&SourceEpoch {
                     epoch,
                     caught_up_at,
+                    is_assumed: false,
                 }));
         }
+        let skipped = append.skipped.map(|it| Skipped {
+            at: Some(now()),
+            ..it
+        });
         self.state
-            .extend(append.skipped.map(|it| Key::Skipped(id, index).set(&it)));
+            .extend(skipped.map(|it| Key::Skipped(id, index).set(&it)));
         let mut request = MirrorAppend::new(name.clone(), id, append.expected_end);
         (request.source_start, request.source_end) = (append.source.start, append.source.end);
         request.batches = append.batches;
@@ -298,6 +320,7 @@ impl Writes {
             if let Some(Skipped {
                 start_offset,
                 end_offset,
+                ..
             }) = skipped
             {
                 topic.skipped_offsets += end_offset.distance_from(start_offset).unsigned_abs();

@@ -32,11 +32,14 @@ impl MetricsPage {
 /// A name, its help, and a topic's value, if it has one.
 type TopicMetric = (&'static str, &'static str, fn(&Topic) -> Option<u64>);
 
-const OF_TOPICS: [TopicMetric; 8] = [
+const OF_TOPICS: [TopicMetric; 9] = [
     (
         "lag_records",
         "Offsets that the source has and the mirror lacks.",
-        |it| it.lag().filter(|_| !it.is_promoted()),
+        |it| {
+            it.lag()
+                .filter(|_| !it.is_promoted() && it.problem().is_none())
+        },
     ),
     (
         "left_behind_records",
@@ -54,6 +57,14 @@ const OF_TOPICS: [TopicMetric; 8] = [
         |it| {
             let reached_at = it.partitions.iter().map(|it| it.reached_at).min()??;
             it.is_copying().then_some(reached_at.unsigned_abs() / 1000)
+        },
+    ),
+    (
+        "complete_timestamp_seconds",
+        "The mirror has all that the source had at this time.",
+        |it| {
+            let complete_at = it.partitions.iter().map(|it| it.complete_at).min()??;
+            Some(complete_at.unsigned_abs() / 1000)
         },
     ),
     (

@@ -5,7 +5,8 @@
 //! | `discovery` | copies ACLs, creates mirrors, and compares their partitions and settings |
 //! | `positions` | finds where a partition continues, at the start and after every error |
 //! | `fetcher`, one for each broker of the source | copies batches |
-//! | `copy_groups` | copies committed offsets |
+//! | `copy_groups` | copies the groups' offsets and settings |
+//! | `list_source_ends` | finds the lag, whatever the fetches get |
 //! | `reports` | writes the state topic |
 //! | `monitor` | prints progress and problems, and renders the metrics |
 //!
@@ -33,18 +34,21 @@ use corelog_client::{Admin, BrokerId, TopicPartition};
 use futures_util::StreamExt;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
+use serde_json::json;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::arguments::RunArguments;
-use super::groups::GroupCopy;
+use super::groups::{GroupCopy, running_groups};
 use super::now;
 use super::offsets::SourceTopics;
 use super::problem::{Failure, Problem};
 use super::source::Source;
+use super::source::topics::OffsetSpec;
 use super::state_topic::StateTopic;
 use crate::args::{Format, Global};
 use crate::interrupt::Interrupt;
+use crate::output;
 use crate::rate_limiter::RateLimiter;
 pub use metrics::MetricsPage;
 pub use monitor::print_event;
@@ -53,7 +57,7 @@ use topic::{Topic, Topics};
 
 const LAST_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Bounds the size of a report.
-const MAX_MOVED_GROUPS: usize = 100;
+const MAX_REPORTED_GROUPS: usize = 100;
 
 struct Copier<'a> {
     arguments: &'a RunArguments,
@@ -133,10 +137,11 @@ pub fn run<'a>(
 
 impl Copier<'_> {
     async fn run_until(&self, mut interrupt: Interrupt, page: &MetricsPage) {
-        let tasks: [LocalBoxFuture<'_, ()>; 5] = [
+        let tasks: [LocalBoxFuture<'_, ()>; 6] = [
             Box::pin(discovery::run(self)),
             Box::pin(positions::run(self)),
             Box::pin(self.copy_groups()),
+            Box::pin(self.list_source_ends()),
             Box::pin(reports::run(self)),
             Box::pin(monitor::run(self, page)),
         ];
@@ -198,22 +203,97 @@ impl Copier<'_> {
     async fn copy_groups(&self) {
         loop {
             sleep(self.arguments.interval).await;
-            let mirrors = self.topics.borrow().copied_ends();
-            let copy = GroupCopy {
-                source: &self.source,
-                admin: &self.admin,
-                mirrors,
-                excluded: &self.arguments.source.excluded_groups,
-                require_stable: false,
+            let error = self
+                .copy_groups_once()
+                .await
+                .err()
+                .map(|it| output::chain(&it));
+            Failure::update(&mut self.groups_failure.borrow_mut(), error, now());
+        }
+    }
+
+    async fn copy_groups_once(&self) -> anyhow::Result<()> {
+        let mirrors = self.topics.borrow().copied_ends();
+        let copy = GroupCopy {
+            source: &self.source,
+            admin: &self.admin,
+            state: &self.state,
+            mirrors,
+            excluded: &self.arguments.source.excluded_groups,
+            require_stable: false,
+        };
+        let mut listed = self.source.groups().await;
+        listed.groups.retain(|it| copy.includes(&it.id));
+        let refused = copy.copy_settings(&listed.groups).await;
+        for line in refused.iter().flatten() {
+            print_event(self.format, "note", line, json!({}));
+        }
+        let has_promoted = self
+            .topics
+            .borrow()
+            .by_name
+            .values()
+            .any(|it| it.is_promoted());
+        let watched = if has_promoted {
+            &listed.groups[..]
+        } else {
+            &[]
+        };
+        let mut running = running_groups(&self.source, watched).await;
+        let mut copied = copy.run(listed.groups).await;
+        let is_complete = listed.error.is_none() && copied.failed.is_empty();
+        for (name, topic) in &mut self.topics.borrow_mut().by_name {
+            if let Some(moved) = copied.moved.remove(name).or(is_complete.then(Vec::new)) {
+                topic.moved_groups = moved;
+                topic.moved_groups.truncate(MAX_REPORTED_GROUPS);
+            }
+            if let Ok(running) = &mut running {
+                let is_left = topic.is_promoted() && !topic.has_successor;
+                topic.groups_left_behind =
+                    running.remove(name).filter(|_| is_left).unwrap_or_default();
+                topic.groups_left_behind.truncate(MAX_REPORTED_GROUPS);
+            }
+        }
+        if let Some(error) = listed.error {
+            return Err(error).context("cannot list the source's groups");
+        }
+        copied.failed.pop().map_or(Ok(()), |it| Err(it.1))?;
+        running.context("cannot describe the source's groups")?;
+        refused.map(drop)
+    }
+
+    /// A fetch shows the source's end only if the source answers it in full.
+    async fn list_source_ends(&self) {
+        loop {
+            sleep(self.arguments.interval).await;
+            let (at, mut asked, mut ids) = (now(), Vec::new(), Vec::new());
+            for (name, topic, _) in self
+                .topics
+                .borrow()
+                .partitions()
+                .filter(|it| it.2.leader.is_some())
+            {
+                asked.push(name);
+                ids.push((topic.mirror.id, topic.mirror.source_topic_id));
+            }
+            let mut names = Vec::from_iter(asked.iter().map(|it| &*it.topic));
+            names.dedup();
+            // The other tasks report a source that does not answer.
+            let Ok(leaders) = self.source_topics(Some(&names)).await else {
+                continue;
             };
-            let (mut moved, error) = copy.run_for_all().await;
-            for (name, topic) in &mut self.topics.borrow_mut().by_name {
-                if let Some(moved) = moved.remove(name).or(error.is_none().then(Vec::new)) {
-                    topic.moved_groups = moved;
-                    topic.moved_groups.truncate(MAX_MOVED_GROUPS);
+            let ends = leaders
+                .offsets(&self.source, &asked, OffsetSpec::Latest)
+                .await;
+            let mut topics = self.topics.borrow_mut();
+            for (name, (id, source_id)) in asked.iter().zip(ids) {
+                if let (Ok(end), Some(topic)) = (&ends[name], topics.copying(name, id))
+                    && leaders.has_id(&name.topic, source_id)
+                    && leaders.0[&name.topic].partitions.len() <= topic.partitions.len()
+                {
+                    topic.partition(name).listed(*end, at);
                 }
             }
-            Failure::update(&mut self.groups_failure.borrow_mut(), error, now());
         }
     }
 }

@@ -11,7 +11,6 @@ use super::progress::Progress;
 use super::{Copier, MetricsPage};
 use crate::args::Format;
 use crate::mirror::problem::{Failure, UNVERIFIED};
-use crate::mirror::watch::left_behind;
 use crate::mirror::{Millis, now, some_of};
 use crate::output;
 
@@ -115,10 +114,11 @@ impl Monitor {
         let mut problems: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         for (name, topic) in &topics.by_name {
             let report = topic.report(None, None, now);
-            let problem = match (report.stop, report.failure.filter(lasts), report.lag) {
+            let left_behind = report.left_behind().filter(|_| topic.is_promoted());
+            let problem = match (report.stop, report.failure.filter(lasts), left_behind) {
                 (Some(stop), ..) => format!("stopped: {stop}"),
                 (_, Some(failure), _) => format!("retrying: {}", failure.message),
-                (.., Some(lag @ 1..)) if topic.is_promoted() => left_behind(lag).to_string(),
+                (.., Some(problem)) => problem.to_string(),
                 _ if topic.is_unverified => UNVERIFIED.to_owned(),
                 _ => continue,
             };

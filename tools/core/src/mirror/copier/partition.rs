@@ -7,6 +7,7 @@
 mod tests;
 
 use std::cell::Cell;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,6 +27,11 @@ const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(3);
 /// The network may have damaged the first copies of a batch.
 const CORRUPT_ATTEMPTS: u8 = 3;
+/// Kafka drops a read from its object store that takes too long, and all of a response that exceeds
+/// a quota. So a partition that gets nothing asks for what a consumer does, and then for less.
+const STARVED_FETCH_BYTES: RangeInclusive<usize> = 32 << 10..=1 << 20;
+/// After so many sweeps without a batch, that is a failure.
+const STARVED_SWEEPS: u8 = 3;
 
 #[derive(Default)]
 pub(super) struct Partition {
@@ -41,6 +47,10 @@ pub(super) struct Partition {
     corrupt_attempts: u8,
     /// Set once the target has refused several batches as too large.
     pub(super) append_limit: Option<usize>,
+    /// Set from when the source withholds records until the partition has caught up.
+    pub(super) fetch_limit: Option<usize>,
+    /// The fetch offset at the last sweep, if the source had more, and for how many sweeps it has stood.
+    waiting: Option<(Offset, u8)>,
 
     /// Whether the offsets below are known.
     pub(super) is_located: bool,
@@ -61,6 +71,13 @@ pub(super) struct Partition {
     pub(super) caught_up_at: Millis,
     /// The source's end at a later time.
     milestone: Option<(Millis, Offset)>,
+
+    /// The source's end by ListOffsets, which neither a quota nor a slow store holds back.
+    listed_end: Offset,
+    /// The oldest such end that the mirror has not reached, with its time.
+    awaited: Option<(Millis, Offset)>,
+    /// The mirror has all that the source had at this time.
+    pub(super) complete_at: Option<Millis>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -100,6 +117,8 @@ pub(super) struct FetchContext {
     /// The source's epoch of the mirror's last batch.
     pub(super) last_epoch: Option<LeaderEpoch>,
     pub(super) delete_retention: Option<Millis>,
+    /// See `MirrorState::tombstone_horizon`.
+    pub(super) tombstone_horizon: Option<Millis>,
     /// No other partition has bytes in the response, so the first batch must be whole.
     pub(super) is_alone: bool,
 }
@@ -121,10 +140,51 @@ impl Partition {
         self.is_located && self.mirror.start >= self.next
     }
 
+    pub(super) fn source_end(&self) -> Offset {
+        self.source.end.max(self.listed_end)
+    }
+
+    /// Takes the source's high watermark, which was asked for `at` that time.
+    pub(super) fn listed(&mut self, end: Offset, at: Millis) {
+        self.listed_end = end;
+        self.pass_milestone();
+        self.awaited.get_or_insert((at, end));
+        self.pass_milestone();
+    }
+
+    /// Notes that the responses since the last sweep had room for more. Returns whether the
+    /// partition's limit has changed.
+    pub(super) fn starve_if_waiting(&mut self, now: Millis) -> bool {
+        let (offset, before) = (self.fetch_offset(), self.fetch_limit);
+        self.waiting = match self.waiting {
+            _ if offset >= self.source_end() => None,
+            Some((since, sweeps)) if since == offset => Some((offset, sweeps.saturating_add(1))),
+            _ => Some((offset, 0)),
+        };
+        let (least, most) = STARVED_FETCH_BYTES.into_inner();
+        self.fetch_limit = match self.waiting {
+            None => None,
+            Some((_, 0)) => before,
+            Some(_) => Some(before.map_or(most, |it| (it / 2).max(least))),
+        };
+        if self.is_starved() {
+            let message = format!(
+                "the source has records from offset {offset} on, but sends none: check its quota for \
+                 the copier, and its object store"
+            );
+            Failure::update(&mut self.failure, Some(message), now);
+        }
+        self.fetch_limit != before
+    }
+
+    fn is_starved(&self) -> bool {
+        self.waiting
+            .is_some_and(|it| it.0 == self.fetch_offset() && it.1 >= STARVED_SWEEPS)
+    }
+
     pub(super) fn lag(&self) -> Option<u64> {
         let lag = self
-            .source
-            .end
+            .source_end()
             .distance_from(self.mirror.end.max(self.source.start));
         self.is_located.then_some(lag.max(0).unsigned_abs())
     }
@@ -319,7 +379,8 @@ impl Partition {
         }
         let is_late = context
             .delete_retention
-            .is_some_and(|it| context.now - self.caught_up_at > it);
+            .is_some_and(|it| context.now - self.caught_up_at > it)
+            || Some(self.caught_up_at) < context.tombstone_horizon;
         if is_late
             && (batch.base_offset() > offset
                 || batch.record_count() <= batch.last_offset_delta().unsigned_abs())
@@ -348,6 +409,7 @@ impl Partition {
         let skipped = Skipped {
             start_offset: expected_end,
             end_offset: first_offset.min(self.source.start),
+            at: None,
         };
         let has_followed = self.has_followed || expected_end > Offset::ZERO;
         Append {
@@ -362,7 +424,7 @@ impl Partition {
     /// Notes a fetch without an error. A session's response omits a partition that has not changed.
     pub(super) fn reached(&mut self, now: Millis) {
         self.reached_at = Some(now);
-        let is_complete = self.mirror.end >= self.source.end;
+        let is_complete = self.mirror.end >= self.source_end();
         if is_complete {
             (self.milestone, self.backoff) = (None, Duration::ZERO);
         }
@@ -370,16 +432,19 @@ impl Partition {
             if search.offset >= self.source.end {
                 Failure::update(&mut self.failure, Some(search.obstacle()), now);
             }
-        } else if is_complete || !self.has_append_failed {
+        } else if is_complete || !(self.has_append_failed || self.is_starved()) {
             self.failure = None;
         }
-        self.milestone.get_or_insert((now, self.source.end));
+        self.milestone.get_or_insert((now, self.source_end()));
         self.pass_milestone();
     }
 
     fn pass_milestone(&mut self) {
         if let Some((time, _)) = self.milestone.take_if(|it| it.1 <= self.mirror.end) {
             self.caught_up_at = self.caught_up_at.max(time);
+        }
+        if let Some((time, _)) = self.awaited.take_if(|it| it.1 <= self.mirror.end) {
+            self.complete_at = Some(time);
         }
     }
 

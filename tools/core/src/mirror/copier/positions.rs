@@ -15,6 +15,8 @@ use super::Copier;
 use super::partition::{Fault, Log, target_fault};
 use super::topic::Topic;
 use crate::mirror::offsets::{Offsets, SourceTopics};
+use crate::mirror::problem::Stop;
+use crate::mirror::records::{self, Compared, FirstDifference};
 use crate::mirror::source::topics::OffsetSpec;
 use crate::mirror::state::State;
 use crate::output;
@@ -31,6 +33,8 @@ struct SourceLogs {
     ends: Offsets,
     /// The producers of each mirror that ends below its source's start.
     overtaken: HashMap<TopicPartition, Result<Vec<ProducerDescription>, AdminError>>,
+    /// Of the last records, where the source itself does not reveal that they differ.
+    compared: HashMap<TopicPartition, FirstDifference>,
 }
 
 pub(super) async fn run(copier: &Copier<'_>) {
@@ -80,7 +84,32 @@ async fn resume(copier: &Copier<'_>, probes: Vec<MirrorAppend>) {
             true => HashMap::new(),
             false => Box::pin(copier.admin.describe_producers(&overtaken)).await?,
         };
+        let doubted = partitions
+            .iter()
+            .zip(&mirrors)
+            .filter(|it| has_end(it.1))
+            .filter_map(|(name, mirror)| {
+                let known = copier.topics.borrow();
+                let topic = known.by_name.get(&name.topic)?;
+                let id = topic.mirror.source_topic_id;
+                let is_doubted = topics.has_id(&name.topic, id)
+                    && (id.is_zero() || copier.source.hides_divergence());
+                let (start, end) = (starts[name].clone().ok()?, ends[name].clone().ok()?);
+                let compared = Compared {
+                    partition: name.clone(),
+                    offsets: start.max(mirror.log_start_offset)..end.min(mirror.end_offset),
+                    is_compacted: topic.delete_retention.is_some(),
+                };
+                is_doubted.then(|| compared.last_few())
+            });
+        let doubted = Vec::from_iter(doubted);
+        let compared = records::compare(&copier.source, &topics, &copier.admin, &doubted).await;
         Ok(SourceLogs {
+            compared: doubted
+                .into_iter()
+                .map(|it| it.partition)
+                .zip(compared)
+                .collect(),
             topics,
             starts,
             ends,
@@ -128,8 +157,16 @@ impl SourceLogs {
             start: self.starts[name].clone()?,
             end: self.ends[name].clone()?,
         };
-        if self.topics.id(&name.topic) != Some(topic.mirror.source_topic_id) {
+        if !self
+            .topics
+            .has_id(&name.topic, topic.mirror.source_topic_id)
+        {
             return Err("the topic has another id at the source".to_owned().into());
+        }
+        if let Some(compared) = self.compared.get(name)
+            && let Some(offset) = compared.as_ref().map_err(output::chain)?
+        {
+            return Err(Fault::Stop(Stop::Diverged(*offset)));
         }
         let id = topic.mirror.id;
         let partition = topic.partition(name);
@@ -155,8 +192,9 @@ impl SourceLogs {
             .fold(partition.caught_up_at, Ord::max);
         let has_common_batch = partition.overlaps_source() && !partition.is_empty();
         // Another copier may have pruned the epoch of this end, but only after storing a later one.
-        topic.is_unverified |=
-            has_common_batch && state.epoch_below(id, name.partition, Offset::MAX).is_none();
+        topic.is_unverified |= has_common_batch
+            && !self.compared.contains_key(name)
+            && state.epoch_below(id, name.partition, Offset::MAX).is_none();
         Ok(())
     }
 }

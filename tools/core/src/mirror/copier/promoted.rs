@@ -1,15 +1,13 @@
 //! Remembers the promoted topics, and finds the records that reach their source afterwards.
 
-use corelog_client::{Mirror, Offset};
+use corelog_client::Mirror;
 
 use super::Copier;
-use super::partition::{Log, Partition};
 use super::topic::Topic;
-use crate::mirror::offsets::{self, SourceTopics};
+use crate::mirror::ends::{self, Relation, TopicEnds};
 use crate::mirror::problem::Failure;
-use crate::mirror::source::topics::OffsetSpec;
 use crate::mirror::state::Key;
-use crate::mirror::{now, partitions_of};
+use crate::mirror::{now, offsets};
 
 impl Copier<'_> {
     /// An application that deletes its promoted topic must not get the source's old records back.
@@ -57,36 +55,32 @@ impl Copier<'_> {
         }
     }
 
-    pub(super) async fn watch_promoted(&self, source: &SourceTopics) {
-        let mut watched =
-            self.mirrors_where(&|it| it.promoted_ends.is_some() && it.absence.is_none());
-        // Either cluster may have added partitions since. Those of the source count.
-        for it in &mut watched {
-            it.partitions = source.0[it.name.as_str()].partitions.len() as i32;
+    pub(super) async fn watch_promoted(&self) -> anyhow::Result<()> {
+        let mirrors = self.mirrors_where(&|it| it.promoted_ends.is_some());
+        if mirrors.is_empty() {
+            return Ok(());
         }
-        let names = Vec::from_iter(watched.iter().flat_map(partitions_of));
-        let ends = source
-            .offsets(&self.source, &names, OffsetSpec::Latest)
-            .await;
-        for mirror in &watched {
-            let topics = &mut self.topics.borrow_mut().by_name;
-            let topic = topics
-                .get_mut(mirror.name.as_str())
-                .expect("only this task removes topics");
-            topic
-                .partitions
-                .resize_with(mirror.partitions as usize, Partition::default);
-            let mut copied = topic.promoted_ends.iter().flatten().copied();
-            for (name, partition) in partitions_of(mirror).zip(&mut topic.partitions) {
-                let copied = copied.next().unwrap_or_default();
-                if let Ok(end) = ends[&name] {
-                    [partition.mirror, partition.source] = [copied, end].map(|end| Log {
-                        start: Offset::ZERO,
-                        end,
-                    });
-                    (partition.is_located, partition.reached_at) = (true, Some(now()));
-                }
-            }
+        let stored = mirrors.iter().filter_map(|it| {
+            Some((
+                it.name.clone(),
+                self.topics.borrow().by_name[it.name.as_str()]
+                    .promoted_ends
+                    .clone()?,
+            ))
+        });
+        let found = ends::compare(&self.source, &self.admin, &mirrors, &stored.collect()).await?;
+        for (mirror, ends) in mirrors.iter().zip(&found.topics) {
+            let (name, topics) = (mirror.name.as_str(), &mut self.topics.borrow_mut().by_name);
+            let topic = topics.get_mut(name).expect("only this task removes topics");
+            topic.has_successor =
+                Relation::of(mirror, &found.source_topics.0[name]) == Relation::Successor;
+            topic.left_behind = ends.lag().map(|it| (found.at, it)).or(topic.left_behind);
+            let error = match ends {
+                TopicEnds::Unknown(error) => Some(error.clone()),
+                TopicEnds::Known(_) | TopicEnds::Unrelated(_) => None,
+            };
+            Failure::update(&mut topic.failure, error, found.at);
         }
+        Ok(())
     }
 }

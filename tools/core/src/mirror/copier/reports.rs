@@ -57,15 +57,18 @@ impl Copier<'_> {
                     at,
                     reached_at,
                     caught_up_at,
+                    complete_at,
                     ..
                 } = *stored;
                 is_fresh(at)
                     && reached_at.is_some_and(is_fresh) == report.reached_at.is_some_and(is_fresh)
+                    && complete_at.is_some_and(is_fresh) == report.complete_at.is_some_and(is_fresh)
                     && *stored
                         == Report {
                             at,
                             reached_at,
                             caught_up_at,
+                            complete_at,
                             ..report.clone()
                         }
             });

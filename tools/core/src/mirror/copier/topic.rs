@@ -35,6 +35,11 @@ pub(super) struct Topic {
     /// A partition has resumed without the source's epoch of its last batch.
     pub(super) is_unverified: bool,
     pub(super) promoted_ends: Option<Vec<Offset>>,
+    /// Of a promoted topic: when it was last compared, and how many offsets only the source had.
+    pub(super) left_behind: Option<(Millis, u64)>,
+    pub(super) groups_left_behind: Vec<String>,
+    /// The source has become a mirror of this promoted topic.
+    pub(super) has_successor: bool,
     pub(super) moved_groups: Vec<String>,
     pub(super) progress: Progress,
     pub(super) copied_bytes: u64,
@@ -77,13 +82,20 @@ impl Topics {
 
     /// Omits stopped topics, whose offsets may mean other records at the source.
     pub(super) fn copied_ends(&self) -> HashMap<Arc<str>, (Mirror, Vec<Option<Offset>>)> {
-        let following = self.by_name.iter().filter(|it| it.1.problem().is_none());
+        let following = self
+            .by_name
+            .iter()
+            .filter(|it| it.1.problem().is_none() && !it.1.has_successor);
         let ends = following.map(|(name, topic)| {
-            let ends = topic
+            let copying = topic
                 .partitions
                 .iter()
                 .map(|it| it.is_located.then_some(it.mirror.end));
-            (Arc::clone(name), (topic.mirror.clone(), ends.collect()))
+            let promoted = topic.promoted_ends.iter().flatten().copied().map(Some);
+            (
+                Arc::clone(name),
+                (topic.mirror.clone(), copying.chain(promoted).collect()),
+            )
         });
         ends.collect()
     }
@@ -92,7 +104,7 @@ impl Topics {
 impl Topic {
     /// Takes the target's description, and what any copier has stored.
     pub(super) fn update(&mut self, mut mirror: Mirror, state: &State) {
-        if mirror.id != self.mirror.id {
+        if (mirror.id, mirror.first_epoch) != (self.mirror.id, self.mirror.first_epoch) {
             *self = Self::default();
         }
         // The broker that answered may be behind the one before.
@@ -101,7 +113,7 @@ impl Topic {
         if mirror.promoted_epoch != self.mirror.promoted_epoch {
             (self.partitions, self.failure) = (Vec::new(), None);
         }
-        if mirror.promoted_epoch.is_none() || self.partitions.is_empty() {
+        if mirror.promoted_epoch.is_none() {
             let count = mirror.partitions as usize;
             self.partitions.reserve_exact(count - self.partitions.len());
             self.partitions.resize_with(count, Partition::default);
@@ -109,10 +121,8 @@ impl Topic {
         if let Some(stop) = state.permanent_stop(mirror.id) {
             self.stop = Some((stop.clone(), true));
         }
-        if mirror.promoted_epoch.is_some() && self.promoted_ends.is_none() {
-            self.promoted_ends = state
-                .report(mirror.id)
-                .and_then(|it| it.promoted_ends.clone());
+        if let Some(stored) = state.promoted_ends(&mirror) {
+            self.promoted_ends = Some(stored.clone());
         }
         self.mirror = mirror;
     }
@@ -134,8 +144,8 @@ impl Topic {
     }
 
     pub(super) fn lag(&self) -> Option<u64> {
-        if self.is_promoted() && self.absence.is_some() {
-            return Some(0);
+        if self.is_promoted() {
+            return self.left_behind.map(|it| it.1);
         }
         self.partitions
             .iter()
@@ -150,7 +160,16 @@ impl Topic {
         now: Millis,
     ) -> Report {
         let partitions = self.partitions.iter();
-        let reached_at = partitions.clone().map(|it| it.reached_at).min().flatten();
+        let reached_at = partitions
+            .clone()
+            .map(|it| it.reached_at)
+            .min()
+            .flatten()
+            .or(self.left_behind.map(|it| it.0));
+        let complete_at = match self.left_behind {
+            Some((at, lag)) => (lag == 0 && self.absence.is_none()).then_some(at),
+            None => partitions.clone().map(|it| it.complete_at).min().flatten(),
+        };
         let caught_up_at = partitions
             .clone()
             .filter(|it| !it.is_empty())
@@ -158,7 +177,7 @@ impl Topic {
             .min();
         let source_end = partitions
             .clone()
-            .map(|it| it.source.end.get().unsigned_abs())
+            .map(|it| it.source_end().get().unsigned_abs())
             .fold(0, u64::saturating_add);
         let failures = partitions
             .filter_map(|it| it.failure.as_ref())
@@ -188,6 +207,8 @@ impl Topic {
                 .cloned(),
             unverified: self.is_unverified || stored.is_some_and(|it| it.unverified),
             moved_groups: self.moved_groups.clone(),
+            complete_at: complete_at.max(stored.and_then(|it| it.complete_at)),
+            groups_left_behind: self.groups_left_behind.clone(),
         }
     }
 }

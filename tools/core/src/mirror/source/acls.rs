@@ -1,10 +1,12 @@
-//! The source's ACLs.
+//! The source's ACLs and users.
 
 use corelog_client::ErrorCode;
 use corelog_client::security::{Acl, Operation, PatternType, Permission, ResourceType};
 use corelog_protocol::kafka::KafkaApi;
 use corelog_protocol::kafka::messages::describe_acls::{AclDescription, DescribeAclsResource};
-use corelog_protocol::kafka::messages::{DescribeAclsRequest, DescribeAclsResponse};
+use corelog_protocol::kafka::messages::{
+    DescribeAclsRequest, DescribeAclsResponse, DescribeUserScramCredentialsResponse,
+};
 
 use super::error::check;
 use super::{Request, Source, SourceError};
@@ -15,7 +17,7 @@ const ANY: i8 = 1;
 impl Source {
     /// All ACLs, or `None` if the source has no authorizer. An ACL of an unknown kind is an error,
     /// because it may deny something.
-    pub(crate) async fn acls(&self) -> Result<Option<Vec<Acl>>, SourceError> {
+    pub async fn acls(&self) -> Result<Option<Vec<Acl>>, SourceError> {
         let request = Request::DescribeAcls(DescribeAclsRequest {
             resource_type_filter: ANY,
             pattern_type_filter: ANY,
@@ -39,6 +41,27 @@ impl Source {
             }
         }
         Ok(Some(acls))
+    }
+
+    /// Without Describe on the cluster, a listing omits the groups that the user may not describe.
+    pub async fn may_hide_groups(&self) -> Result<bool, SourceError> {
+        match self.acls().await {
+            Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => Ok(true),
+            Ok(_) | Err(SourceError::Invalid(_)) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The names of the SCRAM users.
+    pub async fn users(&self) -> Result<Vec<String>, SourceError> {
+        let response = self.call_any(&Request::DescribeUsers).await?;
+        let response: DescribeUserScramCredentialsResponse<'_> = response.decode()?;
+        check(KafkaApi::DescribeUserScramCredentials, response.error_code)?;
+        Ok(response
+            .results
+            .iter()
+            .map(|it| it.user.to_owned())
+            .collect())
     }
 }
 

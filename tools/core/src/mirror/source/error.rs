@@ -12,7 +12,7 @@ pub enum SourceError {
         "{0}; check that this is a Kafka port, and that --source-config has its security.protocol"
     )]
     Setup(ConnectionError),
-    #[error("{address} lacks version {version} of {}: a source must be a broker of Kafka 2.8 or later", api.name())]
+    #[error("{address} lacks version {version} of {}: a source must speak the protocol of Kafka 2.8 or later", api.name())]
     Unsupported {
         address: String,
         api: KafkaApi,
@@ -49,6 +49,13 @@ impl SourceError {
         }
     }
 
+    pub fn code(&self) -> Option<ErrorCode> {
+        match self {
+            Self::Refused { code, .. } => Some(*code),
+            _ => None,
+        }
+    }
+
     pub(super) fn is_disconnect(&self) -> bool {
         matches!(self, Self::Connection(ConnectionError::Socket { action, .. }) if *action != "connect")
     }
@@ -68,7 +75,7 @@ fn explain(code: ErrorCode) -> &'static str {
             "allow the user of --source-config Read and DescribeConfigs on the topic"
         }
         ErrorCode::GroupAuthorizationFailed => {
-            "allow the user of --source-config Describe on the group"
+            "allow the user of --source-config Describe and DescribeConfigs on the group"
         }
         ErrorCode::ClusterAuthorizationFailed => {
             "allow the user of --source-config Describe on the cluster"

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use corelog_client::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
+use corelog_protocol::kafka::messages::fetch::{FetchPartition, FetchTopic};
 use corelog_protocol::kafka::messages::{FetchRequest, FetchResponse};
 use corelog_protocol::kafka::{KafkaApi, Records};
 use futures_util::future::LocalBoxFuture;
@@ -13,11 +14,13 @@ use tokio::time::Instant;
 use super::error::{check, error_of};
 use super::large_batches::CutPartition;
 use super::session_state::SessionState;
-use super::{Connection, Request, Source, SourceError};
+use super::{Connection, FETCH_WITH_EPOCHS, Request, Source, SourceError};
 
 /// Upper bounds on what a response has beside its records. The first also fits a SASL response.
 const RESPONSE_OVERHEAD: usize = 16 << 10;
 const PARTITION_OVERHEAD: usize = 350;
+/// A consumer's. Kafka 3 waits only this long for its object store.
+const READ_WAIT_MS: i32 = 500;
 
 /// A fetch session with a connection of its own. After an error or a cancelled fetch, the next
 /// fetch opens both anew.
@@ -42,6 +45,8 @@ pub struct FetchPosition {
 
 pub struct Fetched<'a> {
     pub partitions: Vec<FetchedPartition>,
+    /// Kafka's response beyond a quota names no partition, as if none had changed.
+    pub is_throttled: bool,
     /// The memory beyond the session's buffer. It must be released before the next fetch.
     pub excess: Option<SemaphorePermit<'a>>,
 }
@@ -57,6 +62,50 @@ pub struct FetchedPartition {
     pub refused_bytes: Option<usize>,
     /// May begin before the position, and end inside a batch. It keeps the whole response in memory.
     pub records: Bytes,
+}
+
+impl Source {
+    /// Fetches one partition by name, without a session. The result may be empty although the
+    /// partition has records.
+    pub(crate) async fn read(
+        &self,
+        leader: BrokerId,
+        partition: &TopicPartition,
+        offset: Offset,
+        max_bytes: i32,
+    ) -> Result<Bytes, SourceError> {
+        let request = Request::FetchByName(FetchRequest {
+            max_wait_ms: READ_WAIT_MS,
+            min_bytes: 1,
+            max_bytes,
+            topics: vec![FetchTopic {
+                topic: &partition.topic,
+                partitions: vec![FetchPartition {
+                    partition: partition.partition.get(),
+                    fetch_offset: offset.get(),
+                    partition_max_bytes: max_bytes,
+                    ..Default::default()
+                }],
+                ..Default::default()
+            }],
+            ..Default::default()
+        });
+        let body = self.call(&self.address_of(leader)?, &request).await?;
+        let response: FetchResponse<'_> = body.decode()?;
+        check(KafkaApi::Fetch, response.error_code)?;
+        let Some(data) = response
+            .responses
+            .first()
+            .and_then(|it| it.partitions.first())
+        else {
+            return Ok(Bytes::new());
+        };
+        check(KafkaApi::Fetch, data.error_code)?;
+        Ok(match data.records {
+            Records::Here(records) => body.share(records),
+            _ => Bytes::new(),
+        })
+    }
 }
 
 impl FetchSession {
@@ -105,12 +154,17 @@ impl FetchSession {
             };
             let by_id = self.state.choose_naming(connection.fetches_by_id());
             let max_wait = max_wait.min(source.connector.request_timeout() / 2);
-            let request = FetchRequest {
+            let version = connection.fetch_version(by_id);
+            let mut request = FetchRequest {
                 max_wait_ms: max_wait.as_millis().try_into().unwrap_or(i32::MAX),
                 min_bytes: 1,
                 max_bytes,
                 ..self.state.request()
             };
+            if version < FETCH_WITH_EPOCHS {
+                let partitions = request.topics.iter_mut().flat_map(|it| &mut it.partitions);
+                partitions.for_each(|it| it.last_fetched_epoch = LeaderEpoch::to_sentinel(None));
+            }
             let request = match by_id {
                 true => Request::FetchById(request),
                 false => Request::FetchByName(request),
@@ -119,9 +173,13 @@ impl FetchSession {
             connection.kafka.limit_reads(buffer_bytes + overhead);
             let (mut body, mut excess) = (connection.call(&request).await?, None);
             if body.unread_bytes() > 0 {
-                if let Some(cut) = source.large_batches.refused(&body, by_id) {
+                if let Some(cut) = source.large_batches.refused(&body, version) {
                     let partitions = vec![self.refusal(&cut)?];
-                    return Ok(Fetched { partitions, excess });
+                    return Ok(Fetched {
+                        partitions,
+                        is_throttled: false,
+                        excess,
+                    });
                 }
                 excess = Some(
                     source
@@ -172,6 +230,7 @@ impl FetchSession {
                 }
             }
             Ok(Fetched {
+                is_throttled: fetched.is_empty() && self.throttled_until.is_some(),
                 partitions: fetched,
                 excess,
             })

@@ -7,8 +7,10 @@ use corelog_client::{
     TopicPartition,
 };
 use corelog_protocol::kafka::KafkaApi;
+use corelog_protocol::kafka::messages::describe_share_group_offsets::DescribeShareGroupOffsetsRequestGroup;
 use corelog_protocol::kafka::messages::{
-    ListGroupsResponse, OffsetFetchRequest, OffsetFetchResponse,
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, ListGroupsResponse,
+    OffsetFetchRequest, OffsetFetchResponse,
 };
 use futures_util::future::LocalBoxFuture;
 
@@ -21,16 +23,42 @@ pub struct SourceGroups {
     pub error: Option<SourceError>,
 }
 
+#[derive(Clone)]
 pub struct SourceGroup {
     pub id: String,
-    coordinator: BrokerId,
+    pub(super) coordinator: BrokerId,
+    pub(super) kind: GroupKind,
+    /// False also if the listing does not tell.
+    pub(super) is_empty: bool,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum GroupKind {
+    Classic,
+    Consumer,
+    Share,
+    /// Such as a streams group, whose members are not asked for.
+    Other,
+}
+
+impl SourceGroup {
+    pub fn not_copied(&self) -> String {
+        format!(
+            "cannot copy the offsets of group {} (--exclude-group leaves it out)",
+            self.id
+        )
+    }
+
+    pub fn is_share(&self) -> bool {
+        self.kind == GroupKind::Share
+    }
 }
 
 /// A partition's committed offset, or why it is unknown.
 pub type GroupOffset = (TopicPartition, Result<CommittedOffset, SourceError>);
 
 impl Source {
-    /// Lists the groups of all brokers that answer, except share groups.
+    /// Lists the groups of all brokers that answer.
     pub fn groups(&self) -> LocalBoxFuture<'_, SourceGroups> {
         Box::pin(async move {
             let mut groups = Vec::new();
@@ -64,11 +92,15 @@ impl Source {
     }
 
     /// With `require_stable`, a partition has an error while a transaction is committing its offset.
+    /// A share group's offsets are its start offsets.
     pub async fn group_offsets(
         &self,
         group: &SourceGroup,
         require_stable: bool,
     ) -> Result<Vec<GroupOffset>, SourceError> {
+        if group.is_share() {
+            return self.start_offsets(group).await;
+        }
         let request = Request::OffsetFetch(OffsetFetchRequest {
             group_id: &group.id,
             topics: None,
@@ -103,6 +135,44 @@ impl Source {
         }
         Ok(offsets)
     }
+
+    async fn start_offsets(&self, group: &SourceGroup) -> Result<Vec<GroupOffset>, SourceError> {
+        const API: KafkaApi = KafkaApi::DescribeShareGroupOffsets;
+        let request = Request::DescribeShareGroupOffsets(DescribeShareGroupOffsetsRequest {
+            groups: vec![DescribeShareGroupOffsetsRequestGroup {
+                group_id: &group.id,
+                topics: None,
+            }],
+        });
+        let response = self
+            .call(&self.address_of(group.coordinator)?, &request)
+            .await?;
+        let response: DescribeShareGroupOffsetsResponse<'_> = response.decode()?;
+        let described = response
+            .groups
+            .first()
+            .ok_or(SourceError::Invalid("too few groups"))?;
+        if described.error_code != ErrorCode::GroupIdNotFound.code() {
+            check(API, described.error_code)?;
+        }
+        let mut offsets = Vec::new();
+        for topic in &described.topics {
+            for partition in &topic.partitions {
+                let index = PartitionIndex::from_sentinel(partition.partition_index)
+                    .ok_or(SourceError::Invalid("a negative partition"))?;
+                let start =
+                    Offset::from_sentinel(partition.start_offset).map(|offset| CommittedOffset {
+                        offset,
+                        leader_epoch: None,
+                        metadata: String::new(),
+                    });
+                if let Some(result) = check(API, partition.error_code).map(|()| start).transpose() {
+                    offsets.push((TopicPartition::new(topic.topic_name, index), result));
+                }
+            }
+        }
+        Ok(offsets)
+    }
 }
 
 fn add_groups(
@@ -111,14 +181,23 @@ fn add_groups(
     groups: &mut Vec<SourceGroup>,
 ) -> Result<(), SourceError> {
     let response: ListGroupsResponse<'_> = response.decode()?;
-    let listed = response
-        .groups
-        .iter()
-        .filter(|it| it.protocol_type != "share");
-    groups.extend(listed.map(|it| SourceGroup {
-        id: it.group_id.to_owned(),
-
-        coordinator,
+    groups.extend(response.groups.iter().map(|it| {
+        SourceGroup {
+            id: it.group_id.to_owned(),
+            coordinator,
+            kind: match (
+                it.protocol_type,
+                it.group_type.to_ascii_lowercase().as_str(),
+            ) {
+                ("share", _) => GroupKind::Share,
+                (_, "" | "classic") => GroupKind::Classic,
+                (_, "consumer") => GroupKind::Consumer,
+                _ => GroupKind::Other,
+            },
+            is_empty: ["empty", "dead"]
+                .iter()
+                .any(|state| it.group_state.eq_ignore_ascii_case(state)),
+        }
     }));
     check(KafkaApi::ListGroups, response.error_code)
 }

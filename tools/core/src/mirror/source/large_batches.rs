@@ -14,6 +14,7 @@ use corelog_protocol::record::BATCH_PREFIX_BYTES;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::SourceError;
+use super::connection::FETCH_WITH_EPOCHS;
 
 /// All sessions together exceed their buffers by this much, or by a single larger batch.
 const SHARED_BYTES: usize = 32 << 20;
@@ -43,9 +44,9 @@ impl LargeBatches {
     pub(super) fn refused<'a>(
         &self,
         response: &'a KafkaResponse,
-        by_id: bool,
+        version: i16,
     ) -> Option<CutPartition<'a>> {
-        let cut = CutPartition::find(response.bytes(), by_id).ok()??;
+        let cut = CutPartition::find(response.bytes(), version).ok()??;
         (cut.first_batch_bytes > self.max_batch_bytes.get()).then_some(cut)
     }
 
@@ -69,31 +70,44 @@ impl LargeBatches {
 }
 
 impl<'a> CutPartition<'a> {
-    /// Walks a Fetch response of version 12 or 13. The message's own decoder needs all its bytes.
-    fn find(bytes: &'a [u8], by_id: bool) -> Result<Option<Self>, ReadError> {
+    /// Walks a Fetch response of version 11 to 13. The message's own decoder needs all its bytes.
+    fn find(bytes: &'a [u8], version: i16) -> Result<Option<Self>, ReadError> {
         let mut reader = Reader::new(bytes);
-        reader.set_flexible(true);
+        let is_flexible = version >= FETCH_WITH_EPOCHS;
+        reader.set_flexible(is_flexible);
+        let length = |reader: &mut Reader<'_>, field| match is_flexible {
+            // A compact length is stored plus one.
+            true => reader.unsigned_varint(field).map(|it| i64::from(it) - 1),
+            false => reader.int32(field).map(i64::from),
+        };
+        let skip_tags = |reader: &mut Reader<'_>| match is_flexible {
+            true => reader.skip_tagged_fields(),
+            false => Ok(()),
+        };
         reader.int32("throttle_time_ms")?;
         reader.int16("error_code")?;
         reader.int32("session_id")?;
-        // A compact length is stored plus one.
-        for _ in 1..reader.unsigned_varint("responses")? {
+        for _ in 0..length(&mut reader, "responses")? {
             let mut topic = FetchableTopicResponse::default();
-            match by_id {
+            match version > FETCH_WITH_EPOCHS {
                 true => topic.topic_id = reader.uuid("topic_id")?,
                 false => topic.topic = reader.text("topic")?,
             }
-            for _ in 1..reader.unsigned_varint("partitions")? {
+            for _ in 0..length(&mut reader, "partitions")? {
                 let index = reader.int32("partition_index")?;
                 reader.int16("error_code")?;
                 for field in ["high_watermark", "last_stable_offset", "log_start_offset"] {
                     reader.int64(field)?;
                 }
-                Option::<Vec<AbortedTransaction>>::read(&mut reader, "aborted_transactions", 12)?;
+                Option::<Vec<AbortedTransaction>>::read(
+                    &mut reader,
+                    "aborted_transactions",
+                    version,
+                )?;
                 reader.int32("preferred_read_replica")?;
                 let mut records = Reader::new(&bytes[reader.position()..]);
                 if reader.nullable_slice("records").is_err() {
-                    records.unsigned_varint("records")?;
+                    length(&mut records, "records")?;
                     records.int64("base_offset")?;
                     let first_batch_bytes =
                         BATCH_PREFIX_BYTES + records.non_negative32::<usize>("batch_length")?;
@@ -103,9 +117,9 @@ impl<'a> CutPartition<'a> {
                         first_batch_bytes,
                     }));
                 }
-                reader.skip_tagged_fields()?;
+                skip_tags(&mut reader)?;
             }
-            reader.skip_tagged_fields()?;
+            skip_tags(&mut reader)?;
         }
         Ok(None)
     }
@@ -152,7 +166,9 @@ mod tests {
         let mut records = vec![0; bytes];
         let length = (bytes - BATCH_PREFIX_BYTES) as i32;
         records[8..BATCH_PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
-        response.responses[0].partitions[0].diverging_epoch.epoch = 7;
+        if version >= FETCH_WITH_EPOCHS {
+            response.responses[0].partitions[0].diverging_epoch.epoch = 7;
+        }
         response.responses[1].partitions[1].records = Records::Here(&records);
         let mut writer = Writer::frame();
         encode_response_header(&mut writer, KafkaApi::Fetch, version, 1);
@@ -181,17 +197,18 @@ mod tests {
     #[tokio::test]
     async fn a_batch_above_the_limit_is_traced_to_its_partition_without_being_read() {
         const BYTES: usize = 101 << 20;
-        for (version, topic) in [(12, ("large", TopicId::default())), (13, ("", LARGE))] {
-            let (batches, by_id) = (LargeBatches::new(), version == 13);
+        let by_name = ("large", TopicId::default());
+        for (version, topic) in [(11, by_name), (12, by_name), (13, ("", LARGE))] {
+            let batches = LargeBatches::new();
             let (mut connection, mut response) = fetch(version, BYTES).await;
-            let cut = batches.refused(&response, by_id).unwrap();
+            let cut = batches.refused(&response, version).unwrap();
             assert_eq!((cut.topic.topic, cut.topic.topic_id), topic);
             assert_eq!((cut.index, cut.first_batch_bytes), (1, BYTES));
             assert!(batches.read(&mut connection, &mut response).await.is_err());
             assert_eq!(response.bytes().len(), BUFFER_BYTES);
 
             batches.max_batch_bytes.set(BYTES);
-            assert!(batches.refused(&response, by_id).is_none());
+            assert!(batches.refused(&response, version).is_none());
         }
     }
 

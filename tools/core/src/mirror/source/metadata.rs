@@ -21,7 +21,7 @@ pub struct SourceMetadata {
 #[derive(Clone)]
 pub struct SourceTopic {
     pub name: Arc<str>,
-    /// Absent while `inter.broker.protocol.version` is below 2.8.
+    /// Absent if the source has no topic ids.
     pub id: Option<TopicId>,
     pub is_internal: bool,
     pub error: Option<ErrorCode>,
@@ -33,6 +33,18 @@ pub struct SourceTopic {
 pub struct SourcePartition {
     pub leader: Option<BrokerId>,
     pub leader_epoch: Option<LeaderEpoch>,
+}
+
+impl SourceTopic {
+    /// Whether the topic may be the one with `id`, which is zero if that topic had none.
+    pub fn has_id(&self, id: TopicId) -> bool {
+        self.id == Some(id) || id.is_zero() && self.error.is_none()
+    }
+
+    pub fn highest_epoch(&self) -> LeaderEpoch {
+        let epochs = self.partitions.iter().filter_map(|it| it.leader_epoch);
+        epochs.max().unwrap_or_default()
+    }
 }
 
 impl Source {

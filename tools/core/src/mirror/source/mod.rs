@@ -1,4 +1,5 @@
-//! Reads the source of a mirror in Kafka's protocol: Kafka from 2.8 on, or Corelog's Kafka port.
+//! Reads the source of a mirror in Kafka's protocol: Kafka from 2.8 on, Corelog's Kafka port, or
+//! a broker like them.
 //!
 //! No request changes the source. Calls may run concurrently, each on a connection of its own, and
 //! may be cancelled. The caller retries and backs off.
@@ -10,18 +11,23 @@ mod acls;
 mod connection;
 mod error;
 pub mod fetch;
+mod group_members;
+pub mod group_settings;
 pub mod groups;
 mod large_batches;
 pub mod metadata;
 mod session_state;
 pub mod topics;
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::HashMap;
 use std::path::Path;
+use std::time::Instant;
 
 use corelog_client::{BrokerId, ClientConfig, ConfigError, KafkaConnector, KafkaResponse};
+use corelog_protocol::kafka::KafkaApi;
 
-use connection::{Connection, Request};
+use connection::{Connection, FETCH_WITH_EPOCHS, Request};
 pub use error::SourceError;
 use large_batches::LargeBatches;
 
@@ -35,6 +41,12 @@ pub struct Source {
     preferred: RefCell<String>,
     idle: RefCell<Vec<Connection>>,
     large_batches: LargeBatches,
+    /// Some broker does not tell a consumer where their logs diverge.
+    hides_divergence: Cell<bool>,
+    /// The broker of the latest connection is as new as Kafka 4.
+    has_group_settings: Cell<bool>,
+    /// Until when the settings of each of these groups are not asked for again.
+    denied_groups: RefCell<HashMap<String, Instant>>,
 }
 
 impl Source {
@@ -55,12 +67,23 @@ impl Source {
             brokers: RefCell::default(),
             idle: RefCell::default(),
             large_batches: LargeBatches::new(),
+            hides_divergence: Cell::new(false),
+            has_group_settings: Cell::new(false),
+            denied_groups: RefCell::default(),
         })
     }
 
     /// Sets the size of the largest batch that the target accepts.
     pub fn limit_batches(&self, bytes: usize) {
         self.large_batches.max_batch_bytes.set(bytes);
+    }
+
+    pub(super) fn hides_divergence(&self) -> bool {
+        self.hides_divergence.get()
+    }
+
+    pub fn cluster_id(&self) -> &str {
+        self.cluster_id.get().map_or("", String::as_str)
     }
 
     fn address_of(&self, broker: BrokerId) -> Result<String, SourceError> {
@@ -84,6 +107,10 @@ impl Source {
                 found,
             });
         }
+        let compares_epochs = connection.supports(KafkaApi::Fetch, FETCH_WITH_EPOCHS);
+        self.hides_divergence.update(|it| it || !compares_epochs);
+        self.has_group_settings
+            .set(connection.supports(KafkaApi::ConsumerGroupDescribe, 1));
         Ok(connection)
     }
 

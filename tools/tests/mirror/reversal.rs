@@ -1,0 +1,204 @@
+//! After a failover, the old cluster follows the new one. Every committed record is in the log, or is saved.
+
+use std::fs;
+
+use corelog_client::{Admin, MirrorReversal};
+use corelog_harness::until;
+use serde_json::{Value, json};
+
+use super::Site;
+
+/// Returns the command's output, and the saved values.
+fn reverse(site: &Site, source: &Site, name: &str) -> (Value, Vec<String>) {
+    let file = site.dir.path().join(name);
+    let printed = site.json(&format!(
+        "mirror reverse --all --yes {} --save {}",
+        source.as_source,
+        file.display()
+    ));
+    let value = |line| {
+        serde_json::from_str::<Value>(line).unwrap()["value"]
+            .as_str()
+            .unwrap()
+            .to_owned()
+    };
+    (
+        printed,
+        fs::read_to_string(file)
+            .unwrap_or_default()
+            .lines()
+            .map(value)
+            .collect(),
+    )
+}
+
+#[test]
+fn the_old_cluster_saves_what_the_standby_lacks_and_copies_nothing_twice() {
+    let (mut primary, standby) = (Site::with_topics(&["orders"]), Site::start(&[]));
+    for site in [&primary, &standby] {
+        site.run("acl mode enforce");
+    }
+    for user in ["contractor", "staff"] {
+        primary.run(&format!("acl add User:{user} read topic orders"));
+    }
+    let copier = standby.mirror(&primary, "");
+    let paid = primary.begin("paid");
+    primary.produce("orders", "c");
+    primary.commit("billing", 1);
+    standby.until(
+        "consume orders -e -o beginning --isolation-level read_uncommitted",
+        0,
+        "c\n",
+    );
+    standby.until_committed("billing", 1);
+    drop(copier);
+    primary.runtime.block_on(paid.commit()).unwrap();
+    let refused = primary.begin("refused");
+    primary.runtime.block_on(refused.abort()).unwrap();
+    primary.produce("orders", "late");
+    primary.commit("billing", 8);
+    primary.commit("audit", 8);
+    primary.broker.kill();
+
+    standby.run("mirror failover --all --yes");
+    standby.produce("orders", "new");
+    standby.commit("billing", 3);
+    standby.run("topic delete-records orders --before 1");
+    standby.run("acl remove User:contractor read topic orders");
+    assert_eq!(
+        standby.json("mirror status")["mirrors"][0]["promoted_at_offsets"],
+        json!([2])
+    );
+
+    primary.broker.start_again();
+    let command = format!("mirror reverse --all {}", standby.as_source);
+    primary.fails(
+        &format!("{command} --save {}/asked", primary.dir.path().display()),
+        "will be deleted",
+    );
+    primary.fails(
+        &format!("{command} --yes --save /"),
+        "--save names another file",
+    );
+    let (printed, saved) = reverse(&primary, &standby, "saved");
+    assert_eq!(saved, ["paid", "late"]);
+    assert_eq!(printed["topics"][0]["end_offsets"], json!([4]));
+    assert_eq!(primary.committed("audit"), Some(4));
+    let acls = primary.run("acl list");
+    assert!(
+        acls.contains("staff") && !acls.contains("contractor"),
+        "{acls}"
+    );
+    assert_eq!(
+        reverse(&primary, &standby, "again").0["already_reversed"],
+        json!(["orders"])
+    );
+
+    primary.broker.kill();
+    primary.broker.start_again();
+    let copier = primary.mirror(&standby, "");
+    until(|| primary.records("orders") == "0:1:b 0:3:c 0:5:new");
+    primary.until_committed("billing", 3);
+    primary.run(&format!("mirror verify --records {}", standby.as_source));
+    assert_eq!(
+        primary.json("mirror status")["mirrors"][0]["unverified"],
+        false
+    );
+    standby.run("acl remove User:staff read topic orders");
+    until(|| !primary.run("acl list").contains("staff"));
+
+    // The clients return, and the standby becomes one again.
+    primary.run(&format!(
+        "mirror promote --all --idle=0s {}",
+        standby.as_source
+    ));
+    drop(copier);
+    primary.produce("orders", "home");
+    primary.fails(
+        &format!(
+            "{command} --yes --save {}/wrong",
+            primary.dir.path().display()
+        ),
+        "exchange --brokers and --source",
+    );
+    let _copier = standby.mirror(&primary, "");
+    standby.until("mirror status", 1, "corelog mirror reverse");
+    assert_eq!(reverse(&standby, &primary, "saved").1, [""; 0]);
+    standby.until_copied(&primary, "orders");
+    primary.commit("billing", 7);
+    standby.until_committed("billing", 7);
+    standby.until("mirror status", 0, "copying");
+}
+
+#[test]
+fn a_source_that_has_taken_over_with_a_lag_has_records_that_are_missing_here() {
+    let (primary, standby) = (Site::with_topics(&["orders"]), Site::start(&[]));
+    let copier = standby.mirror(&primary, "");
+    standby.until_copied(&primary, "orders");
+    drop(copier);
+    standby.run("mirror failover --all --yes");
+    standby.produce("orders", "c d e");
+    reverse(&primary, &standby, "saved");
+    let status = format!("mirror status {}", primary.as_source);
+    standby.run(&status);
+    primary.run("mirror failover --all --yes");
+    primary.produce("orders", "x");
+    standby.fails(&status, "the promoted topic lacks (1 in all)");
+    assert_eq!(reverse(&standby, &primary, "saved").1, ["c", "d", "e"]);
+}
+
+#[test]
+fn a_topic_is_copied_anew_if_its_earlier_records_may_differ() {
+    let (primary, standby) = (
+        Site::with_topics(&["recreated", "interrupted"]),
+        Site::start(&[]),
+    );
+    primary.run("topic create compacted --config cleanup.policy=compact");
+    primary.produce("compacted -k key", "old");
+    let (copier, topics) = (
+        standby.mirror(&primary, ""),
+        ["compacted", "interrupted", "recreated"],
+    );
+    topics
+        .iter()
+        .for_each(|it| standby.until_copied(&primary, it));
+    drop(copier);
+    standby.run("mirror failover --all --yes");
+    primary.produce("compacted -k key", "newer");
+    primary.run("topic delete recreated");
+    primary.run("topic create recreated");
+    primary.produce("recreated", "x y z");
+
+    primary.runtime.block_on(async {
+        let (admin, mut step) = (
+            Admin::new(&primary.config()).await.unwrap(),
+            MirrorReversal::default(),
+        );
+        step.id = admin
+            .describe_topics(&["interrupted"])
+            .await
+            .unwrap()
+            .remove(0)
+            .unwrap()
+            .id;
+        step.source_topic_id = step.id;
+        admin
+            .reverse_mirrors(&[step], false)
+            .await
+            .unwrap()
+            .remove(0)
+            .unwrap();
+    });
+    primary.fails("mirror status", "run `corelog mirror reverse` again");
+
+    let (printed, saved) = reverse(&primary, &standby, "saved");
+    assert_eq!(saved, ["newer", "x", "y", "z"]);
+    assert_eq!(
+        [0, 1, 2].map(|it| printed["topics"][it]["end_offsets"][0].clone()),
+        [0, 2, 0]
+    );
+    let _copier = primary.mirror(&standby, "");
+    topics
+        .iter()
+        .for_each(|it| primary.until_copied(&standby, it));
+}
