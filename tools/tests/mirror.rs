@@ -59,7 +59,7 @@ fn a_standby_takes_over_and_hands_back() {
     assert_eq!(primary.committed("billing"), Some(4));
     primary.produce("orders", "home");
     assert_eq!(primary.records("orders"), "0:0:a 0:1:b 0:4:own 0:6:home");
-    standby.until("mirror status", 0, "promoted");
+    standby.until("mirror status", 1, "the promoted topic lacks (1 in all)");
     assert_eq!(standby.records("orders"), "0:0:a 0:1:b 0:4:own");
     forth.process.interrupt();
     forth.process.finish();

@@ -62,13 +62,14 @@ fn a_share_group_has_its_start_offsets_and_settings_after_a_failover() {
     source.runtime.block_on(async {
         let (admin, start) = (
             Admin::new(&source.config()).await.unwrap(),
-            [(partition.clone(), Offset::new(1))],
+            [(partition, Offset::new(1))],
         );
         admin
             .alter_share_group_offsets("workers", &start.into())
             .await
             .unwrap();
     });
+    source.run("topic add-partitions orders --count 2");
     let copier = target.mirror(&source, "");
     target.until(
         &format!("mirror verify {}", source.as_source),
@@ -91,8 +92,10 @@ fn a_share_group_has_its_start_offsets_and_settings_after_a_failover() {
             .describe_share_group("workers")
             .await
     });
-    assert_eq!(
-        group.unwrap().offsets[&partition].start_offset,
-        Offset::new(1)
-    );
+    let starts = group
+        .unwrap()
+        .offsets
+        .into_values()
+        .map(|it| it.start_offset.get());
+    assert_eq!(Vec::from_iter(starts), [1, 0]);
 }

@@ -304,3 +304,22 @@ fn a_source_that_withholds_records_is_asked_for_less_and_is_reported() {
     let check = format!("mirror run --dry-run --security none {}", proxy.as_source);
     target.fails(&check, "groups may be missing");
 }
+
+#[test]
+fn a_mirror_that_has_deleted_what_the_source_keeps_is_not_complete() {
+    let (source, target) = (
+        Site::with_topics(&["orders"]),
+        Site::start(&["log.retention.check.interval.ms=20"]),
+    );
+    let copier = target.mirror(&source, "");
+    target.until_copied(&source, "orders");
+    drop(copier);
+    target.run("config set --topic orders retention.ms=1");
+    until(|| target.records("orders").is_empty());
+    for command in ["verify --timeout=0s", "promote orders"] {
+        target.fails(
+            &format!("mirror {command} {}", source.as_source),
+            "partition 0 begins at offset 2",
+        );
+    }
+}

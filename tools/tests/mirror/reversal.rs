@@ -7,6 +7,7 @@ use corelog_harness::until;
 use serde_json::{Value, json};
 
 use super::Site;
+use crate::harness::Running;
 
 /// Returns the command's output, and the saved values.
 fn reverse(site: &Site, source: &Site, name: &str) -> (Value, Vec<String>) {
@@ -138,6 +139,17 @@ fn a_source_that_has_taken_over_with_a_lag_has_records_that_are_missing_here() {
     drop(copier);
     standby.run("mirror failover --all --yes");
     standby.produce("orders", "c d e");
+    let mut reader = Running::start(primary.command("consume orders -g stale -o beginning"));
+    reader.next_line();
+    let file = primary.dir.path().join("saved");
+    let command = format!(
+        "mirror reverse orders --yes --timeout 1s --save {} {}",
+        file.display(),
+        standby.as_source
+    );
+    primary.until(&command, 1, "group stale reads orders here");
+    reader.interrupt();
+    reader.finish();
     reverse(&primary, &standby, "saved");
     let status = format!("mirror status {}", primary.as_source);
     standby.run(&status);
@@ -150,14 +162,14 @@ fn a_source_that_has_taken_over_with_a_lag_has_records_that_are_missing_here() {
 #[test]
 fn a_topic_is_copied_anew_if_its_earlier_records_may_differ() {
     let (primary, standby) = (
-        Site::with_topics(&["recreated", "interrupted"]),
+        Site::with_topics(&["recreated", "interrupted", "trimmed"]),
         Site::start(&[]),
     );
     primary.run("topic create compacted --config cleanup.policy=compact");
     primary.produce("compacted -k key", "old");
     let (copier, topics) = (
         standby.mirror(&primary, ""),
-        ["compacted", "interrupted", "recreated"],
+        ["compacted", "interrupted", "recreated", "trimmed"],
     );
     topics
         .iter()
@@ -165,6 +177,7 @@ fn a_topic_is_copied_anew_if_its_earlier_records_may_differ() {
     drop(copier);
     standby.run("mirror failover --all --yes");
     primary.produce("compacted -k key", "newer");
+    primary.run("topic delete-records trimmed --before 1");
     primary.run("topic delete recreated");
     primary.run("topic create recreated");
     primary.produce("recreated", "x y z");
@@ -194,8 +207,8 @@ fn a_topic_is_copied_anew_if_its_earlier_records_may_differ() {
     let (printed, saved) = reverse(&primary, &standby, "saved");
     assert_eq!(saved, ["newer", "x", "y", "z"]);
     assert_eq!(
-        [0, 1, 2].map(|it| printed["topics"][it]["end_offsets"][0].clone()),
-        [0, 2, 0]
+        [0, 1, 2, 3].map(|it| printed["topics"][it]["end_offsets"][0].clone()),
+        [0, 2, 0, 0]
     );
     let _copier = primary.mirror(&standby, "");
     topics

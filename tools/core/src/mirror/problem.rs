@@ -70,10 +70,22 @@ impl Problem {
         )
     }
 
+    pub fn deleted_early(index: PartitionIndex, start: Offset) -> Self {
+        Self::new(
+            format!(
+                "partition {index} begins at offset {start}, and the source has older records that have not expired"
+            ),
+            &format!(
+                "to go on without them, run `corelog mirror failover`. To copy the topic anew, {COPY_ANEW}"
+            ),
+        )
+    }
+
     pub fn being_reversed() -> Self {
         Self::new(
             "its reversal is incomplete, so it is read-only and nothing is copied".to_owned(),
-            "run `corelog mirror reverse` again, or make it writable with `corelog mirror failover`",
+            "run `corelog mirror reverse` again, and follow its advice if it fails. `corelog mirror failover` \
+             makes the topic writable as it was, without the other cluster's new records",
         )
     }
 

@@ -111,8 +111,7 @@ pub struct Promotion {
     /// Where the copied batches end.
     pub ends: Vec<Offset>,
     pub aborted: Vec<AbortedTransaction>,
-    /// The last stable offsets before the promotion, unless one command has completed it. Any later
-    /// transaction may be missing from `aborted`.
+    /// The last stable offsets before the promotion, if a later transaction may be missing from `aborted`.
     pub stable_ends: Vec<Offset>,
 }
 

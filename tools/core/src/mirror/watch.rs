@@ -46,7 +46,9 @@ impl Snapshot {
         previous: Option<&'a Self>,
     ) -> LocalBoxFuture<'a, Result<Self, AdminError>> {
         Box::pin(async move {
-            let mirrors = admin.mirrors().await?;
+            let mut mirrors = admin.mirrors().await?;
+            // A topic whose reversal was given up is an ordinary one again.
+            mirrors.retain(|it| it.source_topic_id != it.id || it.is_being_reversed());
             let state = RefCell::new(previous.map(|it| it.state.clone()).unwrap_or_default());
             let error = state_topic::read(admin, &state)
                 .await

@@ -258,7 +258,8 @@ fn reversal(
         {
             return Err(format!(
                 "the object store has records of {name}-{index} beyond offset {end}, and cannot be \
-                 truncated: once they are saved, delete the topic, so that it is copied anew"
+                 truncated: once they are saved, delete the topic, and copy it anew \
+                 with `--config remote.storage.enable=true`"
             ));
         }
     }

@@ -4,6 +4,7 @@
 
 mod groups;
 mod setup;
+mod starts;
 
 use std::collections::HashMap;
 use std::io;
@@ -20,6 +21,7 @@ use regex::Regex;
 use serde::Serialize;
 
 use crate::output::{self, TextWriter};
+pub(super) use starts::deleted_early;
 
 /// JSON has all of them.
 const PRINTED_ITEMS: usize = 10;
@@ -68,9 +70,10 @@ impl Comparison<'_> {
         Ok(ends)
     }
 
-    /// Compares the last few records that both clusters have, or all. A topic's `ends` become
+    /// Compares where the logs start, and the last few records that both clusters have, or all. A topic's `ends` become
     /// unknown or unrelated unless they are equal.
     pub(super) async fn records(&self, ends: &mut Ends, wants_all: bool) -> anyhow::Result<()> {
+        self.starts(ends).await?;
         let has_copies = |mirror: &Mirror| {
             Relation::of(mirror, &ends.source_topics.0[mirror.name.as_str()]) != Relation::Recreated
         };

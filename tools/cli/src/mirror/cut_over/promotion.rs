@@ -36,15 +36,7 @@ pub(super) async fn make_writable(
     let ids = Vec::from_iter(mirrors.iter().map(|it| it.id));
     let results = admin.promote_mirrors(&ids).await.context(REPEAT)?;
     let promoted = Vec::from_iter(results.iter().map(|it| it.as_ref().ok()));
-    let open = find_open_transactions(admin, &promoted, &mut promotions).await?;
-    for (mirror, promotion) in mirrors.iter().zip(&mut promotions) {
-        if let Some(it) = promotion
-            .as_mut()
-            .filter(|it| it.is_complete && mirror.promoted_epoch.is_none())
-        {
-            it.stable_ends.clear();
-        }
-    }
+    let open = find_open_transactions(admin, mirrors, &promoted, &mut promotions).await?;
     let stored = store(state, mirrors, &promotions).await;
 
     let mut outcomes = Vec::new();
@@ -160,6 +152,7 @@ async fn store(
 /// Also completes the promotion of each mirror whose partitions all answer.
 async fn find_open_transactions(
     admin: &Admin,
+    before: &[Mirror],
     promoted: &[Option<&Mirror>],
     promotions: &mut [Option<Promotion>],
 ) -> anyhow::Result<Vec<OpenTransactions>> {
@@ -171,35 +164,53 @@ async fn find_open_transactions(
         .describe_producers(&partitions)
         .await
         .context(REPEAT)?;
-    let all = promoted.iter().zip(promotions).map(|(mirror, promotion)| {
-        let (mut open, mut copied) = (Vec::new(), Vec::new());
-        for (index, partition) in mirror.iter().flat_map(|it| partitions_of(it)).enumerate() {
-            let [start, end] =
-                [&starts, &ends].map(|it| it[&partition].clone().map_err(|it| anyhow!(it)));
-            let (start, end) = (start?, end?);
-            let described = producers
-                .remove(&partition)
-                .expect("each partition has a result")?;
-            let described = described
-                .into_iter()
-                .filter(|it| it.open_since.is_some_and(|first| first < end));
-            open.extend(described.map(|it| (partition.clone(), it)));
-            // A broker names no end below its log start offset.
-            let earlier = promotion
-                .as_ref()
-                .and_then(|it| it.ends.get(index).copied());
-            copied.push(if end > start {
-                end
-            } else {
-                earlier.unwrap_or_default()
-            });
-        }
-        if let (Some(_), Some(promotion)) = (mirror, promotion) {
-            (promotion.is_complete, promotion.ends) = (true, copied);
-            promotion.aborted = open.iter().map(aborted).collect();
-        }
-        Ok(open)
-    });
+    let all = promoted
+        .iter()
+        .zip(promotions)
+        .zip(before)
+        .map(|((mirror, promotion), before)| {
+            let (mut open, mut copied) = (Vec::new(), Vec::new());
+            for (index, partition) in mirror.iter().flat_map(|it| partitions_of(it)).enumerate() {
+                let [start, end] =
+                    [&starts, &ends].map(|it| it[&partition].clone().map_err(|it| anyhow!(it)));
+                let (start, end) = (start?, end?);
+                let described = producers
+                    .remove(&partition)
+                    .expect("each partition has a result")?;
+                let described = described
+                    .into_iter()
+                    .filter(|it| it.open_since.is_some_and(|first| first < end));
+                open.extend(described.map(|it| (partition.clone(), it)));
+                // A broker names no end below its log start offset.
+                let earlier = promotion
+                    .as_ref()
+                    .and_then(|it| it.ends.get(index).copied());
+                copied.push(if end > start {
+                    end
+                } else {
+                    earlier.unwrap_or_default()
+                });
+            }
+            if let (Some(_), Some(promotion)) = (mirror, promotion) {
+                promotion.aborted = open.iter().map(aborted).collect();
+                // The broker aborts a transaction by itself once it has been open for long.
+                let mut earlier = (0..).zip(promotion.stable_ends.iter().zip(&promotion.ends));
+                let is_listed = |index, first| {
+                    promotion
+                        .aborted
+                        .iter()
+                        .any(|it| (it.partition.get(), it.first_offset) == (index, first))
+                };
+                if before.promoted_epoch.is_none()
+                    && earlier
+                        .all(|(index, (stable, end))| stable >= end || is_listed(index, *stable))
+                {
+                    promotion.stable_ends.clear();
+                }
+                (promotion.is_complete, promotion.ends) = (true, copied);
+            }
+            Ok(open)
+        });
     Ok(all.collect())
 }
 

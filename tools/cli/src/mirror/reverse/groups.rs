@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use anyhow::bail;
 use corelog_cli_core::mirror::state::StartOffsets;
-use corelog_client::{Admin, GroupState, LeaderEpoch};
+use corelog_client::{Admin, GroupMember, GroupState, LeaderEpoch};
 
 use super::plan::Plan;
 
@@ -17,12 +17,8 @@ pub(super) async fn check_empty(admin: &Admin, plans: &[Plan<'_>]) -> anyhow::Re
         .into_iter()
         .filter(|it| it.state != GroupState::Empty)
     {
-        let offsets = admin.group_offsets(&it.group).await?;
-        reading.extend(
-            offsets
-                .into_keys()
-                .map(|partition| (it.group.clone(), partition.topic)),
-        );
+        let members = admin.describe_groups(&[&it.group]).await.remove(0)?.members;
+        reading.extend(topics_of(members).map(|topic| (it.group.clone(), topic)));
     }
     for it in admin
         .list_share_groups()
@@ -30,22 +26,25 @@ pub(super) async fn check_empty(admin: &Admin, plans: &[Plan<'_>]) -> anyhow::Re
         .into_iter()
         .filter(|it| it.state != GroupState::Empty)
     {
-        let offsets = admin.describe_share_group(&it.group).await?.offsets;
-        reading.extend(
-            offsets
-                .into_keys()
-                .map(|partition| (it.group.clone(), partition.topic)),
-        );
+        let members = admin.describe_share_group(&it.group).await?.members;
+        reading.extend(topics_of(members).map(|topic| (it.group.clone(), topic)));
     }
     match reading
         .iter()
-        .find(|(_, topic)| plans.iter().any(|it| it.name == **topic))
+        .find(|(_, topic)| plans.iter().any(|it| it.name == *topic))
     {
         Some((group, topic)) => bail!(
             "group {group} reads {topic} here; stop its members, and let their sessions time out"
         ),
         None => Ok(()),
     }
+}
+
+fn topics_of(members: Vec<GroupMember>) -> impl Iterator<Item = String> {
+    members.into_iter().flat_map(|it| {
+        let assigned = it.assigned.into_iter().map(|it| it.topic.to_string());
+        assigned.chain(it.topic_names)
+    })
 }
 
 /// Returns the share groups' new start offsets, for each of `plans`.

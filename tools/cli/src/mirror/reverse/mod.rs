@@ -289,7 +289,10 @@ impl Reversed {
             }
         }
         for topic in &self.already_reversed {
-            writeln!(out, "{topic} is a mirror of the source already")?;
+            writeln!(
+                out,
+                "{topic} is a mirror of the source already; keep what an earlier run has saved"
+            )?;
         }
         for acl in &self.deleted_acls {
             writeln!(out, "deleted the ACL that the source has revoked: {acl}")?;

@@ -1,6 +1,6 @@
 //! Finds the topics to reverse, and up to where each partition agrees with the source.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use anyhow::{anyhow, bail, ensure};
 use corelog_cli_core::mirror::now;
@@ -17,13 +17,15 @@ use corelog_client::{
 };
 
 use super::Reversed;
-use crate::mirror::comparison::source_settings;
+use crate::mirror::comparison::{deleted_early, source_settings};
 use crate::mirror::waiting::refused;
 
-const NOT_PROMOTED: &str = "the source has stored no promotion of it. If an earlier version promoted it, \
-    export the records that the source lacks, and delete the topic here";
+const NOT_PROMOTED: &str = "the source has stored no promotion of it: its topic is missing, is still a mirror, \
+    was created again, or was promoted by an earlier version. If the source has taken over all the same, \
+    export the topic here, and only then delete it";
 const OTHER_RECORDS: &str =
     "the clusters have different records at the same offsets, so all of these are saved";
+const DELETED_HERE: &str = "this cluster has deleted old records that the source keeps";
 const COMPACTED_HERE: &str =
     "compaction may have removed older records in favour of the saved ones";
 const COMPACTED_THERE: &str =
@@ -178,6 +180,18 @@ impl<'a> Planner<'a> {
             .differ(partitions.map(Compared::last_few).collect())
             .await?
             .into_iter();
+        let starts = plans
+            .iter()
+            .flat_map(|it| &it.partitions)
+            .map(|it| (it.partition.clone(), it.start.min(it.agreed)));
+        let topics = SourceTopics::new(
+            self.source
+                .metadata(Some(&Vec::from_iter(settings.keys().map(String::as_str))))
+                .await?,
+        );
+        let deleted =
+            deleted_early(self.source, &topics, &settings, &Vec::from_iter(starts)).await?;
+        let deleted = HashSet::<_>::from_iter(deleted.into_iter().map(|it| it.0));
         for (plan, compacts_here) in plans.iter_mut().zip(compacts_here) {
             let retention = settings[&plan.name].delete_retention();
             let is_late = retention.is_some_and(|it| now() - plan.promotion.at > it);
@@ -185,6 +199,8 @@ impl<'a> Planner<'a> {
             for (it, differs) in plan.partitions.iter_mut().zip(&mut differ) {
                 if differs || !is_origin || self.was_rewritten(plan.source, it).await? {
                     (it.agreed, it.copied_anew) = (Offset::ZERO, Some(OTHER_RECORDS));
+                } else if deleted.contains(&it.partition) {
+                    it.copied_anew = Some(DELETED_HERE);
                 } else if it.agreed > Offset::ZERO {
                     let has_lost = compacts_here && it.end > it.agreed;
                     it.copied_anew = has_lost

@@ -156,22 +156,43 @@ impl Source {
             check(API, described.error_code)?;
         }
         let mut offsets = Vec::new();
+        let names = Vec::from_iter(described.topics.iter().map(|it| it.topic_name));
+        let listed = self.metadata(Some(&names)).await?.topics;
         for topic in &described.topics {
+            // Kafka learns of an added partition only from a member, and then delivers all of it.
+            let known = topic
+                .partitions
+                .iter()
+                .map(|it| it.partition_index.saturating_add(1))
+                .max();
+            let count = listed
+                .iter()
+                .find(|it| *it.name == *topic.topic_name)
+                .map_or(0, |it| it.partitions.len() as i32);
+            for index in (known.unwrap_or(count).max(0)..count).map(PartitionIndex::new) {
+                offsets.push((
+                    TopicPartition::new(topic.topic_name, index),
+                    Ok(start_at(Offset::ZERO)),
+                ));
+            }
             for partition in &topic.partitions {
                 let index = PartitionIndex::from_sentinel(partition.partition_index)
                     .ok_or(SourceError::Invalid("a negative partition"))?;
-                let start =
-                    Offset::from_sentinel(partition.start_offset).map(|offset| CommittedOffset {
-                        offset,
-                        leader_epoch: None,
-                        metadata: String::new(),
-                    });
+                let start = Offset::from_sentinel(partition.start_offset).map(start_at);
                 if let Some(result) = check(API, partition.error_code).map(|()| start).transpose() {
                     offsets.push((TopicPartition::new(topic.topic_name, index), result));
                 }
             }
         }
         Ok(offsets)
+    }
+}
+
+fn start_at(offset: Offset) -> CommittedOffset {
+    CommittedOffset {
+        offset,
+        leader_epoch: None,
+        metadata: String::new(),
     }
 }
 

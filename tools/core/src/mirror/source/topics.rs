@@ -16,6 +16,7 @@ use futures_util::future::LocalBoxFuture;
 
 use super::error::check;
 use super::{Request, Source, SourceError};
+use crate::mirror::Millis;
 
 /// `ConfigResource.Type` of a topic.
 const TOPIC: i8 = 2;
@@ -36,6 +37,8 @@ pub enum OffsetSpec {
     LastStable,
     /// With the records that only the leader has.
     LogEnd,
+    /// Of the first record that is no older than this time. [`Offset::MAX`] if there is none.
+    Since(Millis),
 }
 
 /// A setting in effect.
@@ -62,6 +65,7 @@ impl Source {
             OffsetSpec::Latest => (-1, 0, CONSUMER),
             OffsetSpec::LastStable => (-1, 1, CONSUMER),
             OffsetSpec::LogEnd => (-1, 0, DEBUGGING_CONSUMER),
+            OffsetSpec::Since(time) => (time.max(0), 0, CONSUMER),
         };
         let query = |it: &TopicPartition| ListOffsetsPartition {
             partition_index: it.partition.get(),
@@ -93,7 +97,10 @@ impl Source {
                 .get(&(&*it.topic, it.partition.get()))
                 .ok_or(SourceError::Invalid("too few partitions"))?;
             check(KafkaApi::ListOffsets, found.error_code)?;
-            Offset::from_sentinel(found.offset).ok_or(SourceError::Invalid("no offset"))
+            let none = matches!(spec, OffsetSpec::Since(_)).then_some(Offset::MAX);
+            Offset::from_sentinel(found.offset)
+                .or(none)
+                .ok_or(SourceError::Invalid("no offset"))
         });
         Ok(offsets.collect())
     }
