@@ -323,3 +323,28 @@ fn a_mirror_that_has_deleted_what_the_source_keeps_is_not_complete() {
         );
     }
 }
+
+#[test]
+fn a_recreated_topic_without_an_id_is_told_by_its_records() {
+    let (source, target) = (Site::with_topics(&["orders"]), Site::start(&[]));
+    let proxy = UnreliableSource::before(source.broker.process().kafka());
+    proxy.change(|it| it.is_old = true);
+    let copier = target.run_copier(&proxy.as_source);
+    target.until_copied(&source, "orders");
+    drop(copier);
+    source.run("topic delete orders");
+    source.run("topic create orders");
+    source.produce("orders", "x y");
+    for command in ["status", "verify", "promote orders"] {
+        target.fails(
+            &format!("mirror {command} {}", proxy.as_source),
+            "different records at offset 0",
+        );
+    }
+    let _copier = target.run_copier(&proxy.as_source);
+    target.until(
+        "mirror status",
+        1,
+        "the source lost the records of partition 0",
+    );
+}

@@ -139,7 +139,7 @@ impl Status {
                 state: &snapshot.state,
                 excluded_groups: &arguments.excluded_groups,
             };
-            let compared = timeout(SOURCE_TIMEOUT, comparison.ends()).await;
+            let compared = timeout(SOURCE_TIMEOUT, comparison.ends_of_same_topics()).await;
             match compared.unwrap_or_else(|_| Err(anyhow!("the source does not answer"))) {
                 Ok(ends) => status.correct(snapshot, &ends),
                 Err(error) => {

@@ -70,6 +70,15 @@ impl Comparison<'_> {
         Ok(ends)
     }
 
+    /// Without topic ids, only the records show that equal ends are those of the same topic.
+    pub(super) async fn ends_of_same_topics(&self) -> anyhow::Result<Ends> {
+        let mut ends = self.ends().await?;
+        if self.mirrors.iter().any(|it| it.source_topic_id.is_zero()) {
+            self.records(&mut ends, false).await?;
+        }
+        Ok(ends)
+    }
+
     /// Compares where the logs start, and the last few records that both clusters have, or all. A topic's `ends` become
     /// unknown or unrelated unless they are equal.
     pub(super) async fn records(&self, ends: &mut Ends, wants_all: bool) -> anyhow::Result<()> {

@@ -163,7 +163,7 @@ async fn check_promoted(
         state: &stored,
         excluded_groups,
     };
-    let ends = comparison.ends().await?;
+    let ends = comparison.ends_of_same_topics().await?;
     let mut inputs = Vec::new();
     for (mirror, found) in mirrors.iter().zip(&ends.topics) {
         if let Some(outcome) = outcomes
