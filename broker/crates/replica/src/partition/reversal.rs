@@ -17,8 +17,8 @@ impl PartitionInner {
         let log_end = self.log.log_end_offset();
         let is_older = match self.log.with_epochs(|it| Some(it.last()?.0)) {
             Some(latest) => latest < mirror.first,
-            // An empty log may be a new replica's. A copier must not continue where that ends.
-            None => self.log.log_start_offset() < log_end || self.replica.borrow().leads_mirror(),
+            // An empty log without epochs has begun at its leader's log start offset.
+            None => self.log.log_start_offset() < log_end,
         };
         (is_older && log_end > end && !is_planted(Canary::ReversalKeepsRecords)).then_some(end)
     }
