@@ -15,7 +15,8 @@ export const TOPIC_COLUMNS = {
   name: {
     title: "Topic",
     sort: "name",
-    cell: (it) => html`${topicLink(it.name)} ${it.mirror ? badge("plain", "mirror") : null} ${replicationBadges(it)}`,
+    cell: (it) =>
+      html`${topicLink(it.name)} ${it.mirror ? badge("plain", "mirror") : null} ${replicationBadges(it)}`,
   },
   partitions: { title: "Partitions", kind: "number", sort: "partitions", cell: (it) => count(it.partitions) },
   replicas: { title: "Replicas", kind: "number", cell: (it) => it.replication_factor },
