@@ -100,6 +100,11 @@ fn the_old_cluster_saves_what_the_standby_lacks_and_copies_nothing_twice() {
     let copier = primary.mirror(&standby, "");
     until(|| primary.records("orders") == "0:1:b 0:3:c 0:5:new");
     primary.until_committed("billing", 3);
+    // A consumer that is no member commits what it has read before the reversal.
+    primary.commit("late", 5);
+    let verified = primary.run(&format!("mirror verify {}", standby.as_source));
+    assert!(verified.contains("late is at 5 of orders-0"), "{verified}");
+    primary.run("group delete late");
     primary.run(&format!("mirror verify --records {}", standby.as_source));
     assert_eq!(
         primary.json("mirror status")["mirrors"][0]["unverified"],

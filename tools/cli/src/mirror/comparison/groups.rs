@@ -22,6 +22,9 @@ const OTHER_OFFSETS: &str = "these groups have stopped at the source, and would 
     here; do not start them before `corelog mirror verify` passes";
 const RUNNING: &str = "these groups have members at the source, and other offsets here; before you move \
     one, stop it and run `corelog mirror verify`";
+const READ_ELSEWHERE: &str = "these groups have committed offsets here that they did not read in the \
+    mirror, and that the source's groups have not reached; if they read records that a reversal has \
+    removed, they would skip others, so set them back with `corelog group reset-offsets`";
 const OTHER_SETTINGS: &str =
     "these settings of groups differ here; `corelog config set --group` changes them";
 
@@ -101,8 +104,17 @@ impl Comparison<'_> {
             anyhow::Ok((group, theirs, ours))
         });
         let mut reading = reading.buffered(CONCURRENT_GROUPS);
+        let mut unread = self.offsets_read_elsewhere(copies).await?;
         while let Some(read) = reading.next().await {
             let (group, theirs, ours) = read?;
+            if let Some(unread) = unread.get_mut(&group.id) {
+                let has_reached = |partition: &TopicPartition, ours: Offset| {
+                    theirs.iter().any(|it| {
+                        it.0 == *partition && it.1.as_ref().is_ok_and(|it| it.offset >= ours)
+                    })
+                };
+                unread.retain(|it| !has_reached(&it.0, it.1));
+            }
             for (partition, theirs) in theirs {
                 let is_running = running
                     .get(&partition.topic)
@@ -128,7 +140,49 @@ impl Comparison<'_> {
                 break;
             }
         }
+        for (group, offsets) in unread {
+            if let Some((partition, offset)) = offsets.first() {
+                found.note(
+                    "unread_offsets",
+                    READ_ELSEWHERE,
+                    format!("{group} is at {offset} of {partition}"),
+                );
+            }
+        }
         self.group_settings(&groups, found).await
+    }
+
+    /// The offsets that groups have committed here without the leader epoch of a mirror's batch.
+    async fn offsets_read_elsewhere(
+        &self,
+        mirrors: &HashMap<&str, &Mirror>,
+    ) -> Result<BTreeMap<String, Vec<(TopicPartition, Offset)>>, AdminError> {
+        let groups = self
+            .admin
+            .list_groups()
+            .await?
+            .into_iter()
+            .filter(|it| self.includes(&it.group));
+        let reading = stream::iter(groups)
+            .map(async |it| (self.admin.group_offsets(&it.group).await, it.group));
+        let (mut reading, mut found) = (reading.buffered(CONCURRENT_GROUPS), BTreeMap::new());
+        while let Some((offsets, group)) = reading.next().await {
+            let offsets = offsets?.into_iter().filter(|(partition, it)| {
+                mirrors
+                    .get(&*partition.topic)
+                    .is_some_and(|mirror| match it.leader_epoch {
+                        Some(epoch) => epoch < mirror.first_epoch && !mirror.is_copied(Some(epoch)),
+                        None => mirror.promoted_epoch.is_none(),
+                    })
+            });
+            found.insert(
+                group,
+                offsets
+                    .map(|(partition, it)| (partition, it.offset))
+                    .collect(),
+            );
+        }
+        Ok(found)
     }
 
     async fn own_offsets(
