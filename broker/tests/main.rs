@@ -52,5 +52,6 @@ mod subscribe;
 mod tiering;
 mod timestamps;
 mod tls;
+mod traffic;
 mod transaction_requests;
 mod transactions;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use corelog_client::{Admin, ClientConfig, TopicPartition};
 use corelog_protocol::kafka::messages::{ListGroupsRequest, ListGroupsResponse};
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 use corelog_protocol::native::messages::{
@@ -12,7 +13,9 @@ use corelog_protocol::native::messages::{
 use corelog_protocol::{ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicId};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Connect, Connection, NewTopicBuilder, batch_of, until};
+use crate::harness::{
+    BrokerProcess, Cluster, Connect, Connection, NewTopicBuilder, batch_of, until,
+};
 use crate::kafka::KafkaClient;
 
 fn produce(connection: &mut Connection, topic: TopicId, partition: i32, values: &[&str]) {
@@ -166,6 +169,51 @@ fn series_by_name_are_bounded_by_a_setting() {
     );
 }
 
+/// The coordinator has a replica of only one of the three partitions.
+#[test]
+fn the_lag_covers_partitions_of_other_brokers_and_counts_those_without_a_leader() {
+    let mut cluster = Cluster::start(3, "");
+    let topic = cluster
+        .broker(1)
+        .connect()
+        .create_topic(NewTopicBuilder::new("orders", 3));
+    let config = ClientConfig::new().set("bootstrap.servers", cluster.bootstrap());
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let admin = Admin::new(&config).await.unwrap();
+        let partitions = (0..3).map(|it| TopicPartition::new("orders", PartitionIndex::new(it)));
+        let offsets = partitions.map(|it| (it, Offset::ZERO.into())).collect();
+        let results = admin
+            .alter_group_offsets("billing", &offsets)
+            .await
+            .unwrap();
+        assert!(results.values().all(Result::is_ok), "{results:?}");
+    });
+    let batch = batch_of(["a", "b"]);
+    for partition in 0..3 {
+        let append = |id| {
+            cluster
+                .broker(id)
+                .connect()
+                .produce(topic, partition, &batch)
+                .error
+        };
+        until(|| (1..=3).any(|id| append(id) == ErrorCode::None));
+    }
+    let lag_and_unknown = |cluster: &Cluster, id| {
+        let metrics = cluster.broker(id).metrics();
+        let lag = metrics.sum_or_zero("corelog_group_lag_records", "group=\"billing\"");
+        (lag, metrics.total("corelog_group_lag_unknown_partitions"))
+    };
+    let mut coordinator = None;
+    until(|| {
+        coordinator = (1..=3).find(|id| lag_and_unknown(&cluster, *id) == (6.0, 0.0));
+        coordinator.is_some()
+    });
+    let coordinator = coordinator.unwrap();
+    cluster.kill(coordinator % 3 + 1);
+    until(|| lag_and_unknown(&cluster, coordinator) == (4.0, 1.0));
+}
+
 /// The names of metrics in a text.
 fn names_in(text: &str) -> BTreeSet<&str> {
     let is_part = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
@@ -202,8 +250,13 @@ fn the_dashboard_and_the_alerts_ask_for_metrics_that_there_are() {
         let asked = names_in(&text);
         assert!(asked.len() >= 5, "{file} asks for {asked:?}");
         for name in asked {
-            // Fails where there is none.
-            metrics.total(name);
+            // These have no series without a problem, and without a share group.
+            if ["corelog_findings", "corelog_share_group_lag_records"].contains(&name) {
+                assert!(metrics.declared().contains(&name), "{name}");
+            } else {
+                // Fails where there is none.
+                metrics.total(name);
+            }
         }
     }
 }

@@ -32,17 +32,17 @@ use corelog_protocol::{ErrorCode, IsolationLevel, Offset};
 
 pub use cluster::{ClusterDescription, ClusterStatus};
 pub use corelog_protocol::native::{
-    AutomationPlan, AutomationStatus, BalanceMove, BrokerInfo, BrokerStanding, ClusterSpace,
-    ConfigChange, ConfigDescription, ConfigEntry, ConfigResource, ConfigResourceKind, ConfigSource,
-    ConfigType, ControllerAction, CreatedTopic, DeleteUntil,
+    AutomationPlan, AutomationStatus, BalanceMove, BrokerInfo, BrokerStanding, ClientTraffic,
+    ClusterSpace, ConfigChange, ConfigDescription, ConfigEntry, ConfigResource, ConfigResourceKind,
+    ConfigSource, ConfigType, ControllerAction, CreatedTopic, DeleteUntil,
     DescribeBalanceResponse as BalanceStatus, DescribeNodeResponse as NodeDescription,
-    DescribeShardResponse as ShardDescription, DiskForecast, Election, GroupKind, GroupState,
-    GrowingPartition, GrowingTopic, HistogramBucket, ListedGroup, ListedTransaction, Metric,
-    MetricHistogram, MorePartitions, NewTopic, NodeSetting, NodeTrouble, OffsetQuery,
-    PartitionDamage, PartitionDescription, PartitionReplicas, PinChange, PinnedPartitions,
-    ProducerDescription, Quarantine, QuorumMember, Reassignment, RegisteredBroker, ReplicaLog,
-    ReplicaShard, ShardMove, TopicDescription, TopicOnDisk, TopicReplicas, TopicSelector,
-    UnmetRule,
+    DescribeShardResponse as ShardDescription, DescribeTrafficResponse as ShardTraffic,
+    DiskForecast, Election, GroupKind, GroupState, GrowingPartition, GrowingTopic, HistogramBucket,
+    ListedGroup, ListedTransaction, Metric, MetricHistogram, MorePartitions, NewTopic, NodeSetting,
+    NodeTrouble, OffsetQuery, PartitionDamage, PartitionDescription, PartitionReplicas, PinChange,
+    PinnedPartitions, ProduceWait, ProducerDescription, Quarantine, QuorumMember, Reassignment,
+    RegisteredBroker, ReplicaLog, ReplicaShard, ShardMove, TopicDescription, TopicOnDisk,
+    TopicReplicas, TopicSelector, TopicTraffic, UnmetRule,
 };
 pub use corelog_protocol::native::{
     DescribeRemoteLogsResponse as RemoteLogs, DroppedRemoteLog, Mirror, MirrorAppended,

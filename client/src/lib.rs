@@ -190,7 +190,7 @@ mod transform;
 
 pub use admin::{
     Admin, AutomationPlan, AutomationStatus, BalanceMove, BalanceStatus, BrokerInfo,
-    BrokerStanding, ClusterDescription, ClusterSpace, ClusterStatus, ConfigChange,
+    BrokerStanding, ClientTraffic, ClusterDescription, ClusterSpace, ClusterStatus, ConfigChange,
     ConfigDescription, ConfigEntry, ConfigResource, ConfigResourceKind, ConfigSource, ConfigType,
     ControllerAction, CreatedTopic, DeleteUntil, Disk, DiskForecast, Drain, DroppedRemoteLog,
     Election, ElectionKind, FetchedBatches, GroupDescription, GroupKind, GroupMember,
@@ -198,11 +198,12 @@ pub use admin::{
     ListedShareGroup, ListedTransaction, Metric, MetricHistogram, Mirror, MirrorAppend,
     MirrorAppended, MirrorReversal, MorePartitions, MoveResult, NewMirror, NewTopic,
     NodeDescription, NodeSetting, NodeTrouble, OffsetQuery, PartitionDamage, PartitionDescription,
-    PartitionReplicas, PinChange, PinnedPartitions, ProducerDescription, Quarantine, QuorumMember,
-    Reassignment, RegisteredBroker, RemoteLogs, RemotePartition, ReplicaLog, ReplicaShard,
-    Replicas, RestoreTopic, ShardDescription, ShardMove, ShareGroupDescription,
-    SharePartitionOffset, TieredTopic, TopicDescription, TopicListing, TopicOnDisk, TopicReplicas,
-    TopicSelector, TransactionDescription, TransactionFilter, UnmetRule,
+    PartitionReplicas, PinChange, PinnedPartitions, ProduceWait, ProducerDescription, Quarantine,
+    QuorumMember, Reassignment, RegisteredBroker, RemoteLogs, RemotePartition, ReplicaLog,
+    ReplicaShard, Replicas, RestoreTopic, ShardDescription, ShardMove, ShardTraffic,
+    ShareGroupDescription, SharePartitionOffset, TieredTopic, TopicDescription, TopicListing,
+    TopicOnDisk, TopicReplicas, TopicSelector, TopicTraffic, TransactionDescription,
+    TransactionFilter, UnmetRule,
 };
 // For corelog-streams.
 #[doc(hidden)]

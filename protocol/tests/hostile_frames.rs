@@ -177,6 +177,8 @@ const DECODERS: &[fn(&[u8])] = &[
     attempt::<DescribeNodeResponse>,
     attempt::<DescribeShardRequest>,
     attempt::<DescribeShardResponse>,
+    attempt::<DescribeTrafficRequest>,
+    attempt::<DescribeTrafficResponse>,
 ];
 
 fn all_metadata() -> Vec<Vec<u8>> {
@@ -287,6 +289,7 @@ fn all_metadata() -> Vec<Vec<u8>> {
         metadata_of(&samples::describe_node_response()),
         metadata_of(&DescribeShardRequest::default()),
         metadata_of(&samples::describe_shard_response()),
+        metadata_of(&samples::describe_traffic_response()),
     ]
 }
 

@@ -136,6 +136,7 @@ class Programs:
         self._json("corelog acl mode")
         self._json("corelog quota set", "--user alice producer_byte_rate=1MiB")
         self._json("corelog quota list")
+        self._json("corelog top", "--interval 100ms")
         self._json("corelog quota remove", "--user alice")
 
     def _read_transactions(self) -> None:

@@ -14,6 +14,7 @@ import { groupsScreen } from "./screens/groups.js";
 import { health, overviewScreen } from "./screens/overview.js";
 import { topicScreen } from "./screens/topic.js";
 import { topicsScreen } from "./screens/topics.js";
+import { trafficScreen } from "./screens/traffic.js";
 import { transactionsScreen } from "./screens/transactions.js";
 import { acceptToken, takeTokenFromAddress, token } from "./token.js";
 import { field, html, nothing, redraw, render, repeat } from "./view.js";
@@ -27,6 +28,7 @@ const SCREENS = [
   { name: "groups", title: "Groups", view: groupsScreen, detail: groupScreen },
   { name: "transactions", title: "Transactions", view: transactionsScreen },
   { name: "cores", title: "Cores", view: coresScreen },
+  { name: "traffic", title: "Traffic", view: trafficScreen },
 ];
 
 /** @type {Resource<Overview>} */

@@ -3,7 +3,7 @@
 import { element, html } from "./view.js";
 
 const SHORTCUTS = [
-  ["1 – 6", "Go to a screen"],
+  ["1 – 7", "Go to a screen"],
   ["/", "Find or filter"],
   ["j", "Next row"],
   ["k", "Previous row"],

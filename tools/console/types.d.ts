@@ -297,12 +297,51 @@ interface StreamLine {
   error?: string;
 }
 
+/** Rates are per second. A name is null in a sum over several clients. */
+interface ClientTraffic {
+  user: string | null;
+  client_id: string | null;
+  address: string | null;
+  library: string | null;
+  produce_bytes: number;
+  fetch_bytes: number;
+  requests: number;
+  mean_batch_bytes: number | null;
+  errors: number;
+  throttled_ms: number;
+}
+
+interface TopicTraffic {
+  topic: string | null;
+  produce_bytes: number;
+  produce_records: number;
+  fetch_bytes: number;
+  busiest_partition: { partition: number; broker: number; produce_bytes: number } | null;
+}
+
+interface BrokerTraffic {
+  broker: number;
+  cpu: number;
+  produces: number;
+  fsync_ms: Figure;
+  wait_ms: Record<"total" | "shard" | "memory" | "disk" | "quota" | "other", number> & {
+    followers: Record<string, number>;
+  };
+}
+
 /** The response of each route. A `:name` is filled in from the query. */
 interface Responses {
   overview: Overview;
   history: TimeSeries;
   brokers: Brokers;
   shards: { brokers: { id: number; error: string | null; shards: Shard[] }[] };
+  traffic: {
+    summary: { kind: string; what: string }[];
+    unmeasured: string[];
+    clients: ClientTraffic[];
+    topics: TopicTraffic[];
+    brokers: BrokerTraffic[];
+  };
   topics: Page<Topic>;
   "topics/:topic": { topic: Topic; partitions: Page<Partition> };
   "topics/:topic/settings": { settings: Setting[] };

@@ -3,6 +3,19 @@
 groups:
   - name: corelog
     rules:
+      # Brokers, copiers and the console export their findings by kind, so a new kind needs no rule.
+      - alert: CorelogFinding
+        # The kinds that are left out have rules of their own below.
+        expr: >-
+          corelog_findings{impact!="notice",
+          kind!~"starting|shard_silent|log_write_failed|partitions_unusable|corrupt_batches|quarantine|disk_full|object_store",
+          kind!~"no_controller|offline|under_min_isr|under_replicated"}
+        for: 5m
+        annotations:
+          summary: >-
+            {{ $labels.instance }} has found a problem of the kind {{ $labels.kind }}.
+            `corelog cluster describe`, `corelog mirror status` or the console names its cause.
+          runbook: '{{ $labels.runbook }}'
       - alert: CorelogDown
         # `job` is what the scrape is called in prometheus.yml.
         expr: up{job="corelog"} == 0 or absent(up{job="corelog"})
@@ -10,6 +23,18 @@ groups:
         annotations:
           summary: Nobody responds at /metrics. The broker's log says why it ended or does not start.
           runbook: broker/docs/faults.md#a-broker-is-down
+      - alert: CorelogCopierDown
+        expr: up{job="corelog-mirror"} == 0
+        for: 2m
+        annotations:
+          summary: A copier does not respond at /metrics. Unless it runs, its mirrors get no records.
+          runbook: broker/docs/faults.md#a-mirror-does-not-advance
+      - alert: CorelogConsoleDown
+        expr: up{job="corelog-console"} == 0
+        for: 5m
+        annotations:
+          summary: The console does not run or cannot sample the cluster, so lagging groups and stalled mirrors raise no alert.
+          runbook: broker/docs/monitoring.md#alerts
       - alert: CorelogDoesNotWrite
         expr: max by (instance) (corelog_log_directory_failed) > 0
         annotations:

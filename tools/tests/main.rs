@@ -24,6 +24,7 @@ mod mirror;
 mod records;
 mod remote;
 mod streams;
+mod top;
 mod transactions;
 mod transactions_fixture;
 mod troubles;

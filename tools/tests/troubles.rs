@@ -1,8 +1,8 @@
-//! `/health`, `cluster health`, `cluster describe` and the console report the same troubles.
+//! `/health`, `cluster health`, `cluster describe`, the console and the metrics report the same troubles.
 
 use std::fs;
 
-use corelog_harness::{Cluster, until};
+use corelog_harness::{Cluster, Metrics, until};
 use serde_json::Value;
 
 use crate::harness::console::Console;
@@ -48,7 +48,17 @@ fn a_controllers_failed_renewal_shows_everywhere_and_halts_no_rolling_restart() 
         (output.status.code(), report)
     };
     until(|| run("cluster health").0 == Some(0));
-    let console = Console::start(&broker, &login);
+    let mut console = Console::start(
+        &broker,
+        &[&login[..], &["--http-listen=127.0.0.1:0"]].concat(),
+    );
+    let served = console.command.next_line();
+    let exporter = served.split('/').nth(2).unwrap().parse().unwrap();
+    let exported = |metrics: Metrics| {
+        let labels =
+            r#"{kind="certificate",impact="degraded",runbook="broker/docs/tls.md#renewal"}"#;
+        metrics.sum_or_zero("corelog_findings", labels)
+    };
 
     fs::remove_file(&own).unwrap();
     let cause = "the previous certificates stay in use";
@@ -62,6 +72,9 @@ fn a_controllers_failed_renewal_shows_everywhere_and_halts_no_rolling_restart() 
     };
     until(|| names_it(&run("cluster describe").1));
     console.until("overview", names_it);
+    until(|| {
+        exported(cluster.broker(1).metrics()) == 1.0 && exported(Metrics::read(exporter)) == 1.0
+    });
     for (line, expected) in [("cluster health --wait", 0), ("cluster health --strict", 1)] {
         until(|| {
             let (code, health) = run(line);
@@ -71,4 +84,5 @@ fn a_controllers_failed_renewal_shows_everywhere_and_halts_no_rolling_restart() 
 
     fs::copy(&certificate, &own).unwrap();
     console.until("overview", |it| !names_it(it));
+    until(|| exported(cluster.broker(1).metrics()) == 0.0);
 }

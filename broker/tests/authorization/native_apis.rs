@@ -417,6 +417,10 @@ pub(crate) fn case(api: ApiKey, scene: &Scene) -> Option<Case<'_>> {
             &[(Describe, Cluster)],
             DescribeShardRequest::default(),
         ),
+        ApiKey::DescribeTraffic => scene.needs::<DescribeTrafficResponse>(
+            &[(Describe, Cluster)],
+            DescribeTrafficRequest::default(),
+        ),
         _ => panic!("{api:?} has no entry here: decide which rights it needs"),
     })
 }

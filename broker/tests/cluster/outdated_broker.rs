@@ -132,9 +132,8 @@ fn of_native(api: ApiKey) -> Expected {
             Expected::Forwarded
         }
         DescribeCluster | DescribeBalance | DescribeReplicas | DescribeNode | DescribeShard
-        | DescribeConfigs | DescribeUsers | DescribeAcls | DescribeQuotas | DescribeRemoteLogs => {
-            Expected::OwnView
-        }
+        | DescribeTraffic | DescribeConfigs | DescribeUsers | DescribeAcls | DescribeQuotas
+        | DescribeRemoteLogs => Expected::OwnView,
         Hello | Authenticate | ApiVersions | Goodbye | SubscribeCredit | Unsubscribe
         | InitProducerId => Expected::Independent,
         _ => panic!("{api:?} has no entry here: decide what an outdated broker responds"),

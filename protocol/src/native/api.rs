@@ -153,6 +153,8 @@ api_keys! {
     ShareFetch = 72,
     /// Moves partitions to other shards of their brokers.
     MoveToShards = 73,
+    /// The clients, topics and produce waits of the shard that serves the connection.
+    DescribeTraffic = 74,
 }
 
 impl ApiKey {

@@ -480,6 +480,19 @@ fn frames_about_users_acls_and_quotas_keep_their_bytes() {
 }
 
 #[test]
+fn frames_of_traffic_keep_their_bytes() {
+    let mut request = DescribeTrafficRequest::default();
+    request.duration_ms = 2000;
+    golden("describe_traffic_request.bin", FrameKind::Request, request);
+    let response = samples::describe_traffic_response();
+    golden(
+        "describe_traffic_response.bin",
+        FrameKind::Response,
+        response,
+    );
+}
+
+#[test]
 fn frames_of_node_reports_keep_their_bytes() {
     let mut request = DescribeNodeRequest::default();
     (request.node, request.with_details) = (BrokerId::new(2), true);

@@ -220,6 +220,33 @@ pub(crate) fn alter_broker_configs_response() -> AlterBrokerConfigsResponse {
     }
 }
 
+pub(crate) fn describe_traffic_response() -> DescribeTrafficResponse {
+    let mut wait = ProduceWait::default();
+    (wait.cause, wait.follower) = ("follower".to_owned(), Some(BrokerId::new(0)));
+    wait.time_us = 6;
+    let mut client = ClientTraffic::default();
+    (client.user, client.address) = (Some("alice".to_owned()), Some("::1".to_owned()));
+    (client.client_id, client.software) = (Some("job".to_owned()), Some(String::new()));
+    (client.requests, client.produce_bytes, client.errors) = (7, 8, 9);
+    (client.produce_batches, client.fetch_bytes) = (10, 11);
+    client.throttled_us = 12;
+    let mut topic = TopicTraffic::default();
+    (topic.topic, topic.partitions) = (Some("orders".to_owned()), 13);
+    (topic.produce_bytes, topic.produce_records) = (14, 15);
+    (topic.fetch_bytes, topic.busiest_produce_bytes) = (16, 17);
+    topic.busiest_partition = Some(PartitionIndex::ZERO);
+    let mut response = DescribeTrafficResponse::default();
+    (
+        response.duration_us,
+        response.cpu_time_us,
+        response.delay_us,
+    ) = (1, 2, 18);
+    (response.produces, response.fsyncs, response.fsync_time_us) = (3, 4, 5);
+    (response.waits, response.topics) = (vec![wait], vec![topic]);
+    response.clients = vec![client, ClientTraffic::default()];
+    response
+}
+
 pub(crate) fn describe_node_response() -> DescribeNodeResponse {
     let (mut trouble, mut setting) = (NodeTrouble::default(), NodeSetting::default());
     (trouble.kind, trouble.impact) = ("shard_silent".to_owned(), "failed".to_owned());

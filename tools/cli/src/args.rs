@@ -24,6 +24,7 @@ use crate::quota::QuotaCommand;
 use crate::reassign::ReassignArguments;
 use crate::remote::RemoteCommand;
 use crate::streams::StreamsCommand;
+use crate::top::TopArguments;
 use crate::topic::{ElectArguments, MoveToShardArguments};
 use crate::transaction::arguments::TransactionCommand;
 use crate::user::UserCommand;
@@ -128,6 +129,11 @@ pub(crate) enum Command {
     /// rights of this command's user. It changes nothing. Its history begins when this command
     /// starts.
     Console(ConsoleArguments),
+    /// Show the busiest clients and topics, and what produces wait for.
+    ///
+    /// On a terminal it measures again and again, until Ctrl-C. Otherwise it measures once, and exits
+    /// with 1 if a shard has not responded. It needs the right to describe the cluster.
+    Top(TopArguments),
     /// Dump, verify and repair Corelog or Kafka log files without a broker.
     Log {
         #[command(subcommand)]

@@ -23,6 +23,7 @@ mod remote;
 mod scripts;
 mod shell;
 mod streams;
+mod top;
 mod topic;
 mod transaction;
 mod user;
@@ -112,6 +113,7 @@ fn run(cli: &mut Cli, version: &'static str) -> anyhow::Result<ExitCode> {
         Command::Produce(arguments) => produce::run(arguments, &cli.global),
         Command::Consume(arguments) => consume::run(arguments, &cli.global),
         Command::Console(arguments) => Box::pin(console::run(arguments, &cli.global)),
+        Command::Top(arguments) => Box::pin(top::run(arguments, &cli.global)),
         Command::Doctor(_)
         | Command::Cert { .. }
         | Command::Log { .. }

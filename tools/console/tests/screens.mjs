@@ -27,6 +27,7 @@ const SCREENS = {
   "share-reset": ["groups?name=workers&tab=reset&topic=jobs", "12 records"],
   transactions: ["transactions?hanging=true", "No transaction hangs"],
   cores: ["cores", "Broker 3, core 0"],
+  traffic: ["traffic", "The busiest is client"],
 };
 
 /** @type {Record<string, import("playwright-core").BrowserContextOptions>} */

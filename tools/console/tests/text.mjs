@@ -67,6 +67,7 @@ export async function testText({ url }) {
         await assertShown(tab, screen, "td");
       }
       await assertShown(tab, "brokers", "td", MARKUP);
+      await assertShown(tab, "traffic", "[data-title='Client id']");
       await assertShown(tab, "topics?name=hostile&open=0@0", "dt a");
       await assertShown(tab, `topics?name=hostile&filter=${name}`, "mark");
       await assertShown(tab, `groups?name=${name}`, "[data-title=Client]");

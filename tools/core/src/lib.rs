@@ -35,6 +35,7 @@ pub mod remote;
 pub mod replicas;
 pub mod table;
 pub mod tiers;
+pub mod traffic;
 
 use std::process::ExitCode;
 

@@ -43,7 +43,7 @@ checks! {
     DescribeTransactionsRequest DescribeProducersRequest AbortTransactionRequest
     DescribeUsersRequest AlterUsersRequest DescribeAclsRequest AlterAclsRequest
     DescribeQuotasRequest AlterQuotasRequest DescribeNodeRequest DescribeShardRequest
-    ShareGroupHeartbeatRequest ShareFetchRequest MoveToShardsRequest;
+    ShareGroupHeartbeatRequest ShareFetchRequest MoveToShardsRequest DescribeTrafficRequest;
     PeerHello PeerChallenge PeerProof PeerCall PeerAnswer
 }
 

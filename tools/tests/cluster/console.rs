@@ -1,10 +1,13 @@
 //! `corelog console` against a cluster: under faults, and with a user who lacks rights.
 
+use std::process::Stdio;
+
 use corelog_client::{Admin, ClientConfig, Producer, ProducerRecord};
-use corelog_harness::signal;
+use corelog_harness::{signal, until};
 use serde_json::{Value, json};
 
 use super::{Cluster, column, json_of};
+use crate::harness::Running;
 use crate::harness::console::Console;
 
 fn run(cluster: &Cluster, line: &str) {
@@ -151,9 +154,31 @@ async fn a_missing_right_is_named_and_the_other_screens_work() {
     console.until("topics/orders", |it| {
         it["partitions"]["rows"][0]["tiers"]["remote_start"] == "0"
     });
-    for path in ["brokers", "shards", "transactions/hanging"] {
+    for path in ["brokers", "shards", "traffic", "transactions/hanging"] {
         console.refuses(path, 403, "the cluster");
     }
     console.refuses("topics/orders/settings", 403, "describe-configs");
     console.refuses("topics/hidden", 404, "right to describe");
+
+    run(
+        &cluster,
+        &format!("acl add User:ann describe cluster --client-config {file}"),
+    );
+    let mut producers = ["hidden", "orders"].map(|topic| {
+        Running::start(cluster.corelog(&["produce", topic, "-q", "--client-config", file]))
+    });
+    let mut topics = Value::Null;
+    until(|| {
+        let mut top =
+            cluster.corelog(&[&["top", "--interval=500ms", "--format=json"], &as_ann[..]].concat());
+        let mut top = top.stdout(Stdio::piped()).spawn().unwrap();
+        until(|| {
+            producers.iter_mut().for_each(|it| it.feed(b"x\n"));
+            top.try_wait().unwrap().is_some()
+        });
+        let report = serde_json::from_slice::<Value>(&top.wait_with_output().unwrap().stdout);
+        topics = report.unwrap_or_default()["topics"].take();
+        topics[1].is_object()
+    });
+    assert_eq!(column(&topics, "topic"), [json!("orders"), Value::Null]);
 }

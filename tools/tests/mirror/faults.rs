@@ -50,6 +50,8 @@ fn a_source_that_lost_its_tail_stops_the_mirror_for_good() {
     console.until("overview", |it| {
         it["findings"].to_string().contains("mirror_stopped")
     });
+    let stopped = "kind=\"mirror_stopped\"";
+    until(|| copier.metrics().sum_or_zero("corelog_findings", stopped) == 2.0);
 
     // Now the source no longer shows where the logs differ.
     drop(copier);

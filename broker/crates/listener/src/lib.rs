@@ -50,7 +50,6 @@ pub use local_address::{ListenerNames, LocalAddress};
 pub use native::Acceptor;
 pub use options::{FileBudget, ListenerOptions, max_pending_rejections};
 pub use receive_budget::ReceiveBudget;
-pub use server::record_error;
 pub use share::ShareSessions;
 
 /// The cap on request timeouts.

@@ -109,8 +109,13 @@ impl ReceiveBudget {
     async fn reserve(&self, length: usize) -> Permit {
         match self.try_reserve(length) {
             Ok(permit) => permit,
-            Err((pool, bytes)) => pool.acquire(bytes).await,
+            Err((pool, bytes)) => self.wait_for(pool, bytes).await,
         }
+    }
+
+    async fn wait_for(&self, pool: &Semaphore, permits: usize) -> Permit {
+        let _waiting = self.metrics.added().requests_waiting_for_memory.raise();
+        pool.acquire(permits).await
     }
 
     /// The error says where to wait, and for how much.
@@ -169,7 +174,7 @@ impl ReceiveCharge {
     pub(super) async fn reserve(&mut self, length: usize) {
         if self.bytes < length {
             if length > self.budget.largest_reservation / 2 && self.huge.is_none() {
-                self.huge = Some(self.budget.huge.acquire(1).await);
+                self.huge = Some(self.budget.wait_for(&self.budget.huge, 1).await);
             }
             self.permit = Some(self.budget.reserve(length).await);
             self.set_bytes(length);

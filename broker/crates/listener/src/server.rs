@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use corelog_config::BrokerConfig;
-use corelog_protocol::{ErrorCode, ShardId};
+use corelog_protocol::ShardId;
 use corelog_runtime::{
     AcceptedSocket, Connection as Socket, Event, Instant, Listener, Notify, ShutdownSignal,
 };
@@ -397,10 +397,6 @@ impl<C: ProtocolConnection> Server<C> {
         }
     }
 
-    pub(super) fn record_error(&self, code: ErrorCode) {
-        record_error(&self.router, code);
-    }
-
     fn log(&self, write: impl FnOnce(u64)) {
         if let Some(suppressed) = self
             .log_rate_limiter
@@ -409,14 +405,6 @@ impl<C: ProtocolConnection> Server<C> {
         {
             write(suppressed);
         }
-    }
-}
-
-/// Counts a request or partition error in the metrics.
-#[inline]
-pub fn record_error(router: &Router, code: ErrorCode) {
-    if code != ErrorCode::None {
-        router.metrics().request_errors.increment(code.name());
     }
 }
 

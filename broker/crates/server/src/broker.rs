@@ -74,8 +74,7 @@ use corelog_runtime::{
 };
 use corelog_shard::{ShardMessage, metadata_mesh_index};
 use corelog_telemetry::metrics::{
-    ClusterSnapshot, FollowerLags, MemoryStats, PortStats, ShardSnapshot, ShardStats,
-    ShareGroupLags,
+    ClusterSnapshot, FollowerLags, GroupLags, MemoryStats, PortStats, ShardSnapshot, ShardStats,
 };
 use corelog_telemetry::{Trouble, TroubleKind};
 use corelog_tiering::RemoteStore;
@@ -381,13 +380,8 @@ impl StatsSource for MeshStatsSource {
         self.ask(shard.get().into(), |reply| ShardMessage::Snapshot { reply })
     }
 
-    fn figures(
-        &self,
-        shard: ShardId,
-        offsets_max: usize,
-    ) -> Option<remote::ReplyReceiver<ShardStats>> {
-        let request = |reply| ShardMessage::Stats { offsets_max, reply };
-        self.ask(shard.get().into(), request)
+    fn figures(&self, shard: ShardId) -> Option<remote::ReplyReceiver<ShardStats>> {
+        self.ask(shard.get().into(), |reply| ShardMessage::Stats { reply })
     }
 
     fn lags(&self, shard: ShardId) -> Option<remote::ReplyReceiver<FollowerLags>> {
@@ -396,12 +390,8 @@ impl StatsSource for MeshStatsSource {
         })
     }
 
-    fn share_lags(
-        &self,
-        shard: ShardId,
-        max: usize,
-    ) -> Option<remote::ReplyReceiver<ShareGroupLags>> {
-        let request = |reply| ShardMessage::ShareLags { max, reply };
+    fn group_lags(&self, shard: ShardId, max: usize) -> Option<remote::ReplyReceiver<GroupLags>> {
+        let request = |reply| ShardMessage::GroupLags { max, reply };
         self.ask(shard.get().into(), request)
     }
 

@@ -17,7 +17,7 @@ use corelog_replica::partition::{
 };
 use corelog_runtime::{AcceptedSocket, Instant, remote};
 use corelog_telemetry::metrics::{
-    ClusterSnapshot, FollowerLags, ShardSnapshot, ShardStats, ShareGroupLags,
+    ClusterSnapshot, FollowerLags, GroupLags, ShardSnapshot, ShardStats,
 };
 use corelog_types::{
     ApiError, GroupId, Marker, ProduceHold, TopicPartition, TransactionalId, TransactionalProducer,
@@ -158,19 +158,18 @@ pub enum ShardMessage {
     Snapshot {
         reply: remote::ReplySender<ShardSnapshot>,
     },
-    /// From the HTTP thread, for `/metrics`. Returns at most `offsets_max` committed offsets.
+    /// From the HTTP thread, for `/metrics`.
     Stats {
-        offsets_max: usize,
         reply: remote::ReplySender<ShardStats>,
     },
     /// From the HTTP thread, for `/metrics`.
     FollowerLags {
         reply: remote::ReplySender<FollowerLags>,
     },
-    /// From the HTTP thread, for `/metrics`. Returns at most `max` partitions.
-    ShareLags {
+    /// From the HTTP thread, for `/metrics`. Returns at most `max` partitions of each kind of group.
+    GroupLags {
         max: usize,
-        reply: remote::ReplySender<ShareGroupLags>,
+        reply: remote::ReplySender<GroupLags>,
     },
     Stop {
         phase: StopPhase,

@@ -131,6 +131,11 @@ impl Replicas {
         ids
     }
 
+    /// In no order.
+    pub(super) fn open_ids(&self) -> Vec<TopicPartition> {
+        self.open.borrow().keys().copied().collect()
+    }
+
     /// In the order of their ids, so that a seed replays exactly.
     pub(super) fn open(&self) -> Vec<Rc<Partition>> {
         let by_id = self.open.borrow();

@@ -165,14 +165,14 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 })
                 .detach();
             }
-            ShardMessage::Stats { offsets_max, reply } => {
+            ShardMessage::Stats { reply } => {
                 let shard = Rc::clone(&shard);
-                spawn(async move { drop(reply.send(shard.stats(offsets_max).await)) }).detach();
+                spawn(async move { drop(reply.send(shard.stats().await)) }).detach();
             }
-            ShardMessage::ShareLags { max, reply } => {
+            ShardMessage::GroupLags { max, reply } => {
                 let shard = Rc::clone(&shard);
                 let router = super::Router { shard };
-                spawn(async move { drop(reply.send(router.share_lags(max).await)) }).detach();
+                spawn(async move { drop(reply.send(router.group_lags(max).await)) }).detach();
             }
             ShardMessage::Stop { phase, done } => {
                 // Phases are requested one at a time, so the queue is never full.

@@ -13,6 +13,7 @@ use corelog_log::{LogError, ShardLog};
 use corelog_metadata::{BrokerDefaults, Incarnation};
 use corelog_protocol::{BrokerId, ShardId};
 use corelog_runtime::{BufferPool, MeshPort};
+use corelog_telemetry::clients::Clients;
 use corelog_telemetry::metrics::ShardMetrics;
 use corelog_types::TopicPartition;
 
@@ -44,6 +45,7 @@ pub(crate) struct ShardState {
     pub(super) metadata: MetadataCache,
     pub(super) storage: ShardStorage,
     pub(super) metrics: Rc<ShardMetrics>,
+    pub(super) clients: Clients,
     pub(super) peers: PeerBrokers,
     pub(super) produce_forwarding: ProduceForwarding,
     pub(super) moves: ShardMoves,
@@ -105,6 +107,7 @@ impl ShardState {
             metadata: MetadataCache::new(parts.defaults),
             storage: ShardStorage::new(parts.log, parts.pool, parts.data_dir),
             metrics: parts.metrics,
+            clients: Clients::default(),
             peers: PeerBrokers::default(),
             produce_forwarding: ProduceForwarding::default(),
             moves: ShardMoves::default(),

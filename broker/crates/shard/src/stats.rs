@@ -1,24 +1,102 @@
-//! Collects the shard's per-partition stats and committed group offsets for `/metrics`.
+//! Visits the shard's partitions and groups, for `/metrics` and `corelog top`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_runtime::{timeout, yield_now};
-use corelog_telemetry::metrics::{CommittedOffset, ShardStats};
+use corelog_replica::partition::{CountWaits, WaitCause};
+use corelog_runtime::{now, timeout, yield_now};
+use corelog_telemetry::clients::Clients;
+use corelog_telemetry::metrics::{CommittedOffset, GroupLags, ShardStats};
+use corelog_types::TopicPartition;
 use futures_util::StreamExt;
+use futures_util::future::{LocalBoxFuture, join};
 use futures_util::stream::FuturesUnordered;
 
+use super::Router;
 use super::replicas::PartitionSlot;
 use super::state::ShardState;
 
 /// Partitions visited before yielding to the shard's other tasks.
 const PARTITIONS_PER_YIELD: usize = 256;
-/// Keeps an unresponsive coordinator from blocking the scrape.
-const TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a scrape waits for the coordinators, and again for the leaders.
+pub(crate) const SCRAPE_TIMEOUT: Duration = Duration::from_millis(750);
+
+impl Router {
+    pub fn clients(&self) -> &Clients {
+        &self.shard.clients
+    }
+
+    /// The offsets, sizes and traffic of this shard's partitions.
+    pub fn partition_stats(&self) -> LocalBoxFuture<'_, ShardStats> {
+        Box::pin(self.shard.stats())
+    }
+
+    /// Counts the produces that wait on this shard now. Returns the time that counting took.
+    pub fn count_produce_waits<'a>(
+        &'a self,
+        count: &'a mut CountWaits<'_>,
+    ) -> LocalBoxFuture<'a, Duration> {
+        Box::pin(async move {
+            let (mut began, mut took) = (now(), Duration::ZERO);
+            let (metrics, replicas) = (self.metrics().added(), &self.shard.replicas);
+            let receiving = metrics.requests_waiting_for_memory.get();
+            count(WaitCause::Memory, receiving as f64);
+            count(WaitCause::Quota, metrics.produces_throttled.get() as f64);
+            for (visited, id) in replicas.open_ids().into_iter().enumerate() {
+                if visited % PARTITIONS_PER_YIELD == PARTITIONS_PER_YIELD - 1 {
+                    took += began.elapsed();
+                    yield_now().await;
+                    began = now();
+                }
+                if let Some(partition) = replicas.get_open(id) {
+                    partition.count_waits(count);
+                }
+            }
+            took + began.elapsed()
+        })
+    }
+
+    /// The lag of the groups that this shard coordinates, in at most `max` partitions of each kind.
+    pub(crate) async fn group_lags(&self, max: usize) -> GroupLags {
+        let (mut lags, share) = join(self.consumer_lags(max), self.share_lags(max)).await;
+        lags.add(share);
+        lags
+    }
+
+    /// Asks the leaders, because this broker may have no replica, or one that is behind.
+    async fn consumer_lags(&self, max: usize) -> GroupLags {
+        let (committed, left_out) = self.shard.committed_offsets(max).await;
+        let image = self.image();
+        let id_of = |at: &CommittedOffset| {
+            let topic = image.topic(&at.topic)?;
+            topic.partition(at.partition).map(|_| TopicPartition {
+                topic_id: topic.id,
+                partition: at.partition,
+            })
+        };
+        let mut ids = BTreeSet::new();
+        ids.extend(committed.iter().filter_map(id_of));
+        let queries = ids.iter().map(|id| (*id, None)).collect();
+        let logs = self.log_offsets_within(queries, SCRAPE_TIMEOUT).await;
+        let mut ends = BTreeMap::new();
+        ends.extend(ids.into_iter().zip(logs));
+        let mut lags = GroupLags::default();
+        lags.left_out = left_out;
+        for at in &committed {
+            match id_of(at).map(|id| &ends[&id]) {
+                Some(Ok(log)) => lags.add_committed(at, log.end),
+                Some(Err(_)) => lags.unknown += 1,
+                // The topic has been deleted.
+                None => {}
+            }
+        }
+        lags
+    }
+}
 
 impl ShardState {
-    pub(super) async fn stats(&self, offsets_max: usize) -> ShardStats {
+    pub(super) async fn stats(&self) -> ShardStats {
         let image = self.image();
         let mut stats = ShardStats::default();
         for (visited, id) in self.replicas.ids().into_iter().enumerate() {
@@ -38,25 +116,22 @@ impl ShardState {
             topic.or_default().push(partition_stats);
         }
         stats.sent_elsewhere = self.mesh.forwarded_fetches().stats(&image);
-        if offsets_max > 0 {
-            self.add_committed(offsets_max, &mut stats).await;
-        }
         stats
     }
 
-    /// Adds the committed offsets of the first groups by name, up to `max` offsets in total.
-    async fn add_committed(&self, max: usize, stats: &mut ShardStats) {
+    /// At most `max` committed offsets of the first groups by name, and the number of the others.
+    pub(super) async fn committed_offsets(&self, max: usize) -> (Vec<CommittedOffset>, usize) {
         let coordinators = self.coordinators.groups().all().into_iter();
-        let coordinators = coordinators.filter(|it| it.stats().groups.get() > 0);
+        let coordinators = coordinators.filter(|it| max > 0 && it.stats().groups.get() > 0);
         let mut responses: FuturesUnordered<_> = coordinators
             // A coordinator that is loading or moving is skipped.
-            .map(async |coordinator| timeout(TIMEOUT, coordinator.committed(max)).await)
+            .map(async |coordinator| timeout(SCRAPE_TIMEOUT, coordinator.committed(max)).await)
             .collect();
         let mut groups = BTreeMap::new();
-        let mut count = 0;
+        let (mut count, mut left_out) = (0, 0);
         while let Some(response) = responses.next().await {
             let Ok(Ok(response)) = response else { continue };
-            stats.committed_left_out += response.left_out;
+            left_out += response.left_out;
             for (group, offsets) in response.groups {
                 count += offsets.len();
                 groups.insert(group, offsets);
@@ -65,18 +140,19 @@ impl ShardState {
                 && let Some((_, offsets)) = groups.pop_last()
             {
                 count -= offsets.len();
-                stats.committed_left_out += offsets.len();
+                left_out += offsets.len();
             }
         }
+        let mut committed = Vec::new();
         for (group, offsets) in groups {
             let offsets = offsets.into_iter();
-            let offsets = offsets.map(|(topic, partition, offset)| CommittedOffset {
+            committed.extend(offsets.map(|(topic, partition, offset)| CommittedOffset {
                 group: group.to_string(),
                 topic,
                 partition,
                 offset,
-            });
-            stats.committed.extend(offsets);
+            }));
         }
+        (committed, left_out)
     }
 }

@@ -1,7 +1,9 @@
 //! The one list of what can be wrong with a cluster. `/health`, `corelog cluster health`,
-//! `corelog cluster describe` and the console report nothing else.
+//! `corelog cluster describe`, the console and the metric `corelog_findings` report nothing else.
 //!
 //! A node sends the tools all that its `/health` has, so a new kind needs no change to them.
+
+mod manual;
 
 use std::fmt;
 

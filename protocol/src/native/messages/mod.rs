@@ -25,6 +25,7 @@ mod describe_producers;
 mod describe_replicas;
 mod describe_shard;
 mod describe_topics;
+mod describe_traffic;
 mod describe_transactions;
 mod end_transaction;
 mod fetch;
@@ -76,6 +77,7 @@ pub use describe_producers::*;
 pub use describe_replicas::*;
 pub use describe_shard::*;
 pub use describe_topics::*;
+pub use describe_traffic::*;
 pub use describe_transactions::*;
 pub use end_transaction::*;
 pub use fetch::*;
@@ -182,4 +184,5 @@ admin_messages! {
     AlterQuotas: AlterQuotasRequest, AlterQuotasResponse;
     DescribeNode: DescribeNodeRequest, DescribeNodeResponse;
     DescribeShard: DescribeShardRequest, DescribeShardResponse;
+    DescribeTraffic: DescribeTrafficRequest, DescribeTrafficResponse;
 }

@@ -50,6 +50,7 @@ const ASSETS: &[(&str, &[u8])] = assets![
     "screens/reset.js",
     "screens/topic.js",
     "screens/topics.js",
+    "screens/traffic.js",
     "screens/transactions.js",
     "token.js",
     "vendor/lit-html/directive-helpers.js",

@@ -9,7 +9,7 @@ use corelog_client::{BrokerId, GroupState, ShardId};
 use corelog_collections::DynSort;
 use corelog_telemetry::{Impact, TroubleKind};
 use indicatif::{HumanCount, HumanDuration};
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use super::commands::Commands;
 use super::history::{Figure, History, Subject};
@@ -17,7 +17,6 @@ use super::sample::groups::Group;
 use super::sample::reassignments::Reassignments;
 use super::sample::stall::Stalls;
 use super::sample::{DiskUsage, Sample, disk_of};
-use crate::cluster::describe::manual;
 
 /// Per kind of finding. The screen that it links to lists all.
 const MAX_PER_KIND: usize = 5;
@@ -31,7 +30,8 @@ const STALLED_RECORDS: u64 = 10;
 
 #[derive(Serialize)]
 pub(super) struct Finding {
-    kind: &'static str,
+    #[serde(serialize_with = "kind_name")]
+    pub(super) kind: TroubleKind,
     severity: Severity,
     what: String,
     /// The page shows what is in backticks as a command, so no name that a client chose goes here.
@@ -42,6 +42,10 @@ pub(super) struct Finding {
     /// The screen with the details, and the group or broker on it.
     screen: &'static str,
     subject: Option<String>,
+}
+
+fn kind_name<S: Serializer>(kind: &TroubleKind, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(kind.name())
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -103,7 +107,7 @@ pub(super) fn of(sample: &Sample, history: &History, commands: &Commands) -> Vec
 impl Finding {
     fn new(kind: TroubleKind, screen: &'static str, what: String, remedy: &str) -> Self {
         Self {
-            kind: kind.name(),
+            kind,
             severity: match kind.impact() {
                 Impact::Failed | Impact::Degraded => Severity::Problem,
                 Impact::Notice => Severity::Notice,
@@ -111,7 +115,7 @@ impl Finding {
             what,
             remedy: remedy.to_owned(),
             command: None,
-            manual: manual::entry(kind),
+            manual: kind.manual_entry(),
             screen,
             subject: None,
         }

@@ -8,6 +8,7 @@ mod assets;
 mod commands;
 mod findings;
 mod guard;
+mod metrics;
 pub(crate) mod server;
 mod timestamps;
 
@@ -47,6 +48,10 @@ pub(crate) struct ConsoleArguments {
     /// The bytes per second that all searches together may read.
     #[arg(long, value_name = "BYTES", value_parser = byte_rate, default_value = "32MiB")]
     search_rate: u64,
+    /// Serve /metrics on this address, without authentication. It has the number of findings of each
+    /// kind, for Prometheus's alerts.
+    #[arg(long, value_name = "IP:PORT")]
+    http_listen: Option<SocketAddr>,
 }
 
 fn interval(text: &str) -> Result<Duration, &'static str> {
@@ -64,6 +69,7 @@ struct Console {
     records: Records,
     timestamps: TimestampCache,
     commands: Commands,
+    traffic: api::LatestTraffic,
 }
 
 pub(crate) async fn run(arguments: &ConsoleArguments, global: &Global) -> anyhow::Result<ExitCode> {
@@ -80,7 +86,13 @@ pub(crate) async fn run(arguments: &ConsoleArguments, global: &Global) -> anyhow
         records: Records::start(global.config(&[]), arguments.search_rate)?,
         timestamps: TimestampCache::default(),
         commands: Commands::new(global),
+        traffic: api::LatestTraffic::default(),
     });
+    let metrics_url = match arguments.http_listen {
+        Some(address) => Some(metrics::start(address, Arc::clone(&console)).await?),
+        None => None,
+    };
+    let metrics_url = metrics_url.map(|it| format!("http://{it}/metrics"));
     let token = Token::random();
     let url = format!("http://{}/#{token}", listener.local_addr()?);
     let router = api::routes(Arc::clone(&console))
@@ -91,13 +103,15 @@ pub(crate) async fn run(arguments: &ConsoleArguments, global: &Global) -> anyhow
 
     let mut interrupt = Interrupt::listen()?;
     let (id, brokers) = (&console.cluster_id, cluster.brokers.len());
-    let started = json!({ "cluster_id": id, "brokers": brokers, "url": url });
+    let started =
+        json!({ "cluster_id": id, "brokers": brokers, "url": url, "metrics_url": metrics_url });
     output::print(global.format, &started, |out| {
         let plural = if brokers == 1 { "" } else { "s" };
         writeln!(
             out,
             "cluster {id}, {brokers} broker{plural}: open {url} (Ctrl-C stops the console)"
-        )
+        )?;
+        (metrics_url.iter()).try_for_each(|it| writeln!(out, "serving {it}"))
     })?;
     tokio::select! {
         () = server::serve(listener, router) => {}

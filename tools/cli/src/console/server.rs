@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::Context;
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
+use axum::http::header::{CONTENT_TYPE, HeaderName};
 use axum::middleware::map_response;
 use axum::response::Response;
 use axum::serve::Listener;
@@ -28,6 +29,9 @@ const DEFAULT_PORT: u16 = 9180;
 const MAX_CONNECTIONS: usize = 64;
 /// A client that sends no request, or reads nothing of a response, is disconnected after this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(crate) const PROMETHEUS_TEXT: [(HeaderName, &str); 1] =
+    [(CONTENT_TYPE, "text/plain; version=0.0.4")];
 
 pub(super) fn loopback_address(text: &str) -> Result<SocketAddr, &'static str> {
     match text
@@ -55,7 +59,20 @@ pub(super) async fn bind(chosen: Option<SocketAddr>) -> anyhow::Result<TcpListen
     bound.with_context(|| format!("cannot listen on {address} (--listen chooses another address)"))
 }
 
-pub(crate) async fn serve(listener: TcpListener, router: Router) {
+/// Serves `--http-listen` in the background, and returns its address.
+pub(crate) async fn serve_metrics(
+    address: SocketAddr,
+    router: Router,
+) -> anyhow::Result<SocketAddr> {
+    let listener = TcpListener::bind(address).await.with_context(|| {
+        format!("cannot listen on {address} (--http-listen chooses another address)")
+    })?;
+    let address = listener.local_addr()?;
+    tokio::spawn(serve(listener, router));
+    Ok(address)
+}
+
+pub(super) async fn serve(listener: TcpListener, router: Router) {
     serve_within(listener, router, MAX_CONNECTIONS, IDLE_TIMEOUT).await;
 }
 

@@ -16,18 +16,16 @@ use std::time::Duration;
 
 use anyhow::Context;
 use axum::Router;
-use axum::http::header::CONTENT_TYPE;
 use axum::routing::get;
 use corelog_cli_core::mirror::copier::{self, MetricsPage, print_event};
 use corelog_cli_core::mirror::source::metadata::SourceMetadata;
 use corelog_cli_core::mirror::source::{Source, SourceError};
 use serde_json::json;
-use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
 
 use crate::admin::connect;
 use crate::args::{Format, Global};
-use crate::console::server::serve;
+use crate::console::server::{self, PROMETHEUS_TEXT};
 use crate::output;
 pub(crate) use arguments::MirrorCommand;
 use arguments::RunArguments;
@@ -91,10 +89,10 @@ async fn first_metadata(source: &Source) -> Result<SourceMetadata, SourceError> 
 async fn serve_metrics(arguments: &RunArguments, global: &Global) -> anyhow::Result<MetricsPage> {
     let page = MetricsPage::default();
     if let Some(address) = arguments.http_listen.filter(|_| !arguments.dry_run) {
-        let listener = TcpListener::bind(address).await.with_context(|| {
-            format!("cannot listen on {address} (--http-listen chooses another address)")
-        })?;
-        let address = listener.local_addr()?;
+        let served = page.clone();
+        let metrics = move || std::future::ready((PROMETHEUS_TEXT, served.get()));
+        let routes = Router::new().route("/metrics", get(metrics));
+        let address = server::serve_metrics(address, routes).await?;
         let message = format!("serving http://{address}/metrics");
         print_event(
             global.format,
@@ -102,13 +100,6 @@ async fn serve_metrics(arguments: &RunArguments, global: &Global) -> anyhow::Res
             &message,
             json!({ "address": address }),
         );
-        let page = page.clone();
-        let metrics =
-            move || std::future::ready(([(CONTENT_TYPE, "text/plain; version=0.0.4")], page.get()));
-        tokio::spawn(serve(
-            listener,
-            Router::new().route("/metrics", get(metrics)),
-        ));
     }
     Ok(page)
 }

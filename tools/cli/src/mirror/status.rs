@@ -5,7 +5,6 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{anyhow, bail};
-use corelog_cli_core::cluster::describe::manual;
 use corelog_cli_core::mirror::ends::{Ends, TopicEnds};
 use corelog_cli_core::mirror::offsets::{self, Offsets};
 use corelog_cli_core::mirror::problem::{Problem, UNVERIFIED, describe_skipped};
@@ -249,7 +248,7 @@ impl Finding {
             topics,
             what,
             remedy,
-            manual: manual::entry(kind),
+            manual: kind.manual_entry(),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use corelog_listener::{Access, MAX_TIMEOUT, record_error};
+use corelog_listener::{Access, MAX_TIMEOUT};
 use corelog_protocol::native::messages::{
     DeleteRecordsPartitionResponse, DeleteRecordsRequest, DeleteRecordsResponse,
 };
@@ -36,7 +36,7 @@ pub(super) async fn handle(
     let partitions = ids
         .zip(outcomes)
         .map(|(id, outcome)| {
-            record_error(access.router(), outcome.error_code());
+            access.record_error(outcome.error_code());
             partition_response(id, outcome)
         })
         .collect();

@@ -5,9 +5,9 @@ use std::collections::HashSet;
 use corelog_coordinator::group::classic::{self, CONSUMER};
 use corelog_coordinator::group::consumer;
 use corelog_coordinator::group::coordinator::{self, Description, Response};
+use corelog_listener::Access;
 use corelog_listener::groups::CONCURRENT_GROUPS;
 use corelog_listener::native::by_topic;
-use corelog_listener::{Access, record_error};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::{ConsumerAssignment, ConsumerSubscription};
 use corelog_protocol::native::messages::{
@@ -28,7 +28,7 @@ pub(super) async fn list(access: &Access, _: ListGroupsRequest) -> ListGroupsRes
             groups: groups.into_iter().filter_map(listed).collect(),
         },
         Err(rejection) => {
-            record_error(access.router(), rejection.code);
+            access.record_error(rejection.code);
             let (error, error_message) = error_parts(rejection);
             ListGroupsResponse {
                 error,
@@ -89,7 +89,7 @@ pub(super) async fn describe(
                 Ok(Response::Described(description)) => described(group, description, access),
                 Ok(other) => unreachable!("unexpected response: {other:?}"),
                 Err(rejection) => {
-                    record_error(access.router(), rejection.code);
+                    access.record_error(rejection.code);
                     let (error, message) = error_parts(rejection);
                     GroupDescription::refused(group, error, message)
                 }
@@ -203,7 +203,7 @@ pub(super) async fn delete(access: &Access, request: DeleteGroupsRequest) -> Del
             let (error, error_message) = match groups::delete(access, &group).await {
                 Ok(()) => (ErrorCode::None, None),
                 Err(rejection) => {
-                    record_error(access.router(), rejection.code);
+                    access.record_error(rejection.code);
                     error_parts(rejection)
                 }
             };

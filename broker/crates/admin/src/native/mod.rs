@@ -14,6 +14,7 @@ mod describe_producers;
 mod describe_replicas;
 mod describe_shard;
 mod describe_topics;
+mod describe_traffic;
 mod describe_transactions;
 mod groups;
 mod list_transactions;
@@ -24,8 +25,8 @@ mod remote;
 mod security;
 mod share_groups;
 
+use corelog_listener::Access;
 use corelog_listener::native::{AdminRequest, AdminResponse, Handling};
-use corelog_listener::{Access, record_error};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::DescribeClusterRequest;
 use corelog_protocol::native::{ApiKey, Message};
@@ -52,6 +53,7 @@ pub(crate) fn dispatch(request: AdminRequest<'_>) -> Result<Handling, ApiError> 
         ApiKey::DescribeBalance => try_start(request, describe_balance::handle),
         ApiKey::DescribeNode => try_start(request, describe_node::handle),
         ApiKey::DescribeShard => respond(request, describe_shard::handle),
+        ApiKey::DescribeTraffic => try_start(request, describe_traffic::handle),
         ApiKey::DescribeReplicas => start(request, describe_replicas::handle),
         ApiKey::DescribeRemoteLogs => respond(request, remote::describe),
         ApiKey::RestoreTopic => try_start(request, remote::restore),
@@ -144,7 +146,7 @@ fn parts<T>(
     match outcome {
         Ok(value) => (Some(value), ErrorCode::None, None),
         Err(rejection) => {
-            record_error(access.router(), rejection.code);
+            access.record_error(rejection.code);
             let (code, message) = error_parts(rejection);
             (None, code, message)
         }

@@ -1,7 +1,7 @@
 //! Handles OffsetDelete requests.
 
+use corelog_listener::Access;
 use corelog_listener::groups::{check_named_once, group_id};
-use corelog_listener::{Access, record_error};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
     OffsetDeleteRequest, OffsetDeleteResponse, OffsetDeleteTopicResponse, OffsetPartitionError,
@@ -13,7 +13,7 @@ use crate::operations::groups::{self, PartitionsByTopic};
 
 pub(super) async fn handle(access: &Access, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
     let error_response = |rejection: ApiError| {
-        record_error(access.router(), rejection.code);
+        access.record_error(rejection.code);
         let (error, message) = error_parts(rejection);
         OffsetDeleteResponse::refused(error, message)
     };

@@ -13,11 +13,12 @@ mod checks;
 mod tests;
 mod throttle;
 mod topics;
+mod usage;
 
 use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -81,6 +82,9 @@ pub struct Access {
     has_waited_to_fetch: Cell<bool>,
     /// Held by an offset commit until its place in the coordinator's queue is fixed.
     pub(crate) commit_order: Semaphore,
+    pub(crate) usage: usage::UsageCounters,
+    /// Its id among the shard's clients.
+    client_number: u64,
 }
 
 impl Access {
@@ -89,7 +93,9 @@ impl Access {
         protocol: &'static str,
         peer: SocketAddr,
     ) -> Rc<Self> {
-        Rc::new(Self {
+        Rc::new_cyclic(|this: &Weak<Self>| Self {
+            usage: usage::UsageCounters::default(),
+            client_number: authorizer.router.clients().add(this.clone()),
             authorizer: Rc::clone(authorizer),
             protocol,
             address: peer.ip().to_canonical(),
@@ -177,9 +183,9 @@ impl Access {
 
     #[inline]
     pub(crate) fn set_client_id(&self, client_id: &str) {
-        let mut known = self.client_id.borrow_mut();
-        if *known != client_id {
-            client_id.clone_into(&mut known);
+        if *self.client_id.borrow() != client_id {
+            self.router().clients().collect(self);
+            client_id.clone_into(&mut self.client_id.borrow_mut());
             self.quotas.take();
         }
     }

@@ -57,6 +57,13 @@ struct Limit {
 }
 
 impl Access {
+    /// Counts the records of a response, also against the quota.
+    #[inline]
+    pub(crate) fn charge_fetch(&self, bytes: usize) -> Option<Throttle> {
+        self.usage.fetch_bytes.add(bytes as u64);
+        self.charge(Traffic::Fetch, || bytes)
+    }
+
     /// Counts bytes against the quota. `bytes` is called only if there is one.
     #[inline]
     pub(crate) fn charge(
@@ -100,6 +107,9 @@ impl Access {
 
     /// Ends early if the connection closes or the quota changes. Hold no shared memory meanwhile.
     pub(crate) async fn wait_out(&self, throttle: Throttle, flow: &FlowControl) {
+        let produces = &self.router().metrics().added().produces_throttled;
+        let _produce = matches!(throttle.traffic, Traffic::Produce).then(|| produces.raise());
+        let _throttled = self.usage.begin_throttle();
         while now() < throttle.until
             && !flow.is_closing()
             && self.throttle(throttle.traffic).is_some()

@@ -47,6 +47,10 @@ pub(super) fn handle(context: &RequestContext) -> Result<Response, CloseReason> 
         response = error_response(context, ErrorCode::InvalidRequest);
     } else if is_meant_for_another(context, &request) {
         response = error_response(context, ErrorCode::RebootstrapRequired);
+    } else if context.version >= 3 {
+        let name = request.client_software_name;
+        let software = format!("{name}/{}", request.client_software_version);
+        context.access().usage.set_software(&software);
     }
     Ok(context.reply(&response))
 }

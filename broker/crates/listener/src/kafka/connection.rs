@@ -274,6 +274,7 @@ impl Connection {
             *admission.arrived_at = turn_time();
         }
         in_flight.start_timer(RequestKind::Kafka(api));
+        self.access.usage.requests.increment();
         let body = Body {
             bytes,
             request: None,
@@ -321,6 +322,7 @@ impl Connection {
             return Ok(());
         };
         in_flight.start_timer(RequestKind::Kafka(api));
+        self.access.usage.requests.increment();
         if sasl::is_sasl(api) {
             let mut context = RequestContext::new(self, &head, charge);
             context.body = frame.request.slice_ref(bytes);

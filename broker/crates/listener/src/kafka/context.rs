@@ -296,7 +296,7 @@ impl RequestContext {
 
     /// Counts the error in the metrics and returns its wire code.
     pub fn record_error(&self, error: ErrorCode) -> i16 {
-        self.server().record_error(error);
+        self.access().record_error(error);
         error.code()
     }
 }

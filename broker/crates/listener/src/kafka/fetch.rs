@@ -26,7 +26,7 @@ use super::list_offsets::{DEBUGGING_REPLICA_ID, isolation_level};
 use super::request::{Started, answered};
 use super::responses::Answered;
 use super::topic_list::TopicList;
-use crate::access::{Throttle, Traffic};
+use crate::access::Throttle;
 use crate::fetch_limits;
 use crate::flow::{InFlight, ReadInFlight};
 
@@ -226,9 +226,7 @@ impl ReplyBuilder<'_> {
         let spares = &context.server().shared.fetch_replies;
         let mut reply = self.reply.unwrap_or_else(|| spares.take());
         (reply.reply_to, reply.session_id) = (context.reply_to(), session_id);
-        let throttle = context
-            .access()
-            .charge(Traffic::Fetch, || reply.record_bytes());
+        let throttle = context.access().charge_fetch(reply.record_bytes());
         reply.throttle_time_ms = throttle.map_or(0, Throttle::remaining_ms);
         if throttle.is_some() {
             context.connection.throttle.set(throttle);

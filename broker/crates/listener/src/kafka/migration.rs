@@ -26,6 +26,7 @@ struct MigratedState {
     login: MigratedLogin,
     /// Selects the quota that `throttle` is for.
     client_id: String,
+    software: String,
     throttle: Option<Throttle>,
     affinity: ShardAffinity,
     fetch_session: Option<MigratedSession>,
@@ -76,6 +77,7 @@ impl Connection {
         let state = MigratedState {
             login: self.authenticator.export_login(),
             client_id: self.access.client_id().to_owned(),
+            software: self.access.usage.software(),
             throttle: self.throttle.get(),
             affinity: *self.affinity.borrow(),
             fetch_session: self.sessions.take().export(),
@@ -98,6 +100,7 @@ impl Connection {
         let state: Box<MigratedState> = state.downcast().expect("it is from a Kafka listener");
         self.authenticator.import_login(state.login);
         self.access.set_client_id(&state.client_id);
+        self.access.usage.set_software(&state.software);
         self.throttle.set(state.throttle);
         self.affinity.replace(state.affinity);
         self.share_sessions.import(state.share_sessions);

@@ -177,6 +177,7 @@ fn submit(
                             body.request,
                         ),
                     };
+                    connection.access.usage.count_batch(batches.len());
                     let ticket = pending.outcomes.ticket();
                     match produce_context.command(topic, partition.index, batches) {
                         Ok(command) => routing.submit(command, ticket),
@@ -331,7 +332,7 @@ impl PendingProduce {
             let outcome = self.outcomes.take(slot);
             half_close.record_outcome(partition.index, outcome.hint, here);
             if let Err(rejection) = outcome.result {
-                connection.server.record_error(rejection.code);
+                connection.access.record_error(rejection.code);
                 result = Err(CloseReason::AcksZeroFailure(rejection));
             }
         }
@@ -348,7 +349,7 @@ impl PendingProduce {
             let error = self.outcomes.get(slot).error_code();
             if error != ErrorCode::None {
                 let error = transactions::in_version(KafkaApi::Produce, version, error);
-                connection.server.record_error(error);
+                connection.access.record_error(error);
                 partition.error_code = error.code();
                 is_behind |= new_leaders::is_behind(error.code());
             }

@@ -32,7 +32,7 @@ pub(super) async fn handle(
         }
         Err(malformed) => {
             connection.authenticator.admit_request()?;
-            connection.server.record_error(malformed.code);
+            connection.access.record_error(malformed.code);
             Reply::error(malformed)
         }
     };

@@ -306,6 +306,7 @@ impl Connection {
             return Served::No;
         };
         in_flight.start_timer(RequestKind::Native(api));
+        self.access.usage.requests.increment();
         if let Err(reason) = self.authenticator.admit_request() {
             self.close_with_error(reason, header.api, header.correlation_id);
             return Served::Last;

@@ -97,9 +97,9 @@ pub(super) async fn run(mut begun: BegunFetch) -> Completion {
     session.recycle(changed);
     let kept = (reservation == Reservation::Kept).then_some(session);
     connection.last_fetch.set(kept);
-    let bytes = || reply.payload.iter().map(Part::len).sum();
-    connection.access.charge(Traffic::Fetch, bytes);
-    if let Some(delay) = poll_delay.filter(|_| bytes() == 0) {
+    let bytes = reply.payload.iter().map(Part::len).sum();
+    connection.access.charge_fetch(bytes);
+    if let Some(delay) = poll_delay.filter(|_| bytes == 0) {
         Box::pin(corelog_runtime::sleep(delay)).await;
     }
     drop(begun.read_guard);
@@ -194,7 +194,7 @@ fn reply(
             Some(it) => (it.partition, FetchOutcome::rejected(it.denial, None)),
             None => read.next().expect("a partition is denied or read"),
         };
-        server.record_error(outcome.error_code());
+        access.record_error(outcome.error_code());
         reply.add(&server.router, partition, outcome);
     }
     reply

@@ -59,6 +59,8 @@ pub(super) async fn handshake(
         return Ok(Handshake::MigrateConnection(serving));
     }
     connection.set_client_id(hello.client_id);
+    let usage = &connection.access.usage;
+    usage.set_software(&hello.client_software);
     connection.set_rack(rack.as_deref());
     let sasl = match hello.auth_mechanism.as_deref() {
         None => {

@@ -25,7 +25,7 @@ pub(super) async fn handle(
             producer_epoch,
         },
         Err(rejection) => {
-            server.record_error(rejection.code);
+            access.record_error(rejection.code);
             InitProducerIdResponse {
                 error: rejection.code,
                 error_message: Some(rejection.message.into_owned()),

@@ -38,7 +38,7 @@ pub(super) async fn handle(
     let partitions = ids
         .zip(outcomes)
         .map(|(id, outcome)| {
-            server.record_error(outcome.error_code());
+            access.record_error(outcome.error_code());
             partition_response(id, outcome)
         })
         .collect();

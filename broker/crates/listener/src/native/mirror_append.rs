@@ -29,6 +29,7 @@ pub(super) fn begin(
     let payload = std::mem::take(&mut request.payload);
     let parts = asked.split_payload(&payload).map_err(reject)?;
     let commands = Vec::from_iter(parts.map(|(it, batches)| {
+        connection.access.usage.count_batch(batches.len());
         Ok(MirrorCommand {
             topic_partition: TopicPartition {
                 topic_id: it.topic_id,
@@ -50,7 +51,7 @@ pub(super) fn begin(
         for outcome in connection.server.router.append_to_mirrors(commands).await {
             let mut it = MirrorAppended::default();
             it.error = outcome.error_code();
-            connection.server.record_error(it.error);
+            connection.access.record_error(it.error);
             if let Some(marks) = outcome.marks {
                 (it.log_start_offset, it.end_offset) =
                     (marks.log_start_offset, marks.high_watermark);

@@ -160,6 +160,7 @@ fn submit(
                         .expect("the lengths add up");
                     BatchesRef::InRequest(bytes, frame.shared_payload)
                 });
+            access.usage.count_batch(entry.length as usize);
             let (topic_id, partition) = (entry.topic_id, entry.partition);
             partitions.push(ProducePartitionResponse::refused(
                 topic_id,
@@ -247,7 +248,7 @@ impl InFlightProduce {
         let mut failure = None;
         for (slot, response) in pending.response.partitions.iter_mut().enumerate() {
             let outcome = pending.outcomes.take(slot);
-            server.record_error(outcome.error_code());
+            connection.access.record_error(outcome.error_code());
             match self.sequence {
                 Some(_) => fill_in(response, outcome),
                 None => {

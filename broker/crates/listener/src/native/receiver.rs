@@ -57,6 +57,7 @@ pub(super) async fn next_request(
         connection.flow.has_backpressure() && frame.header.api_key() == Some(ApiKey::Produce);
     let deadline = waits.then(|| produce::admission_deadline(&frame.metadata, arrived_at));
     let (charge, mut in_flight) = receiver.admit_by(frame.size(), deadline.flatten()).await?;
+    connection.access.usage.requests.increment();
     if let Some(api) = frame.header.api_key() {
         in_flight.start_timer(RequestKind::Native(api));
     }

@@ -154,7 +154,7 @@ pub(super) fn rejected(
     in_flight: InFlight,
     rejection: ApiError,
 ) -> Started {
-    connection.server.record_error(rejection.code);
+    connection.access.record_error(rejection.code);
     let error = Outgoing::new(frame, Reply::error(rejection), Some(in_flight));
     connection.outbox.push(error);
     Started::Queued
@@ -238,7 +238,7 @@ fn begin(connection: &Rc<Connection>, request: &mut Request) -> Result<Dispatche
             let heartbeat: ConsumerGroupHeartbeatRequest = decode(request)?;
             // A closing connection does not wait for a long-polling heartbeat.
             let read_guard = (heartbeat.wait_ms > 0).then(|| connection.flow.read_in_flight());
-            let response = groups::heartbeat(Rc::clone(server), access, sender, heartbeat);
+            let response = groups::heartbeat(access, sender, heartbeat);
             let response = response.inspect(move |_| drop(read_guard));
             reply(response, |it| Reply::ConsumerGroupHeartbeat(Box::new(it)))
         }
@@ -273,21 +273,11 @@ fn begin(connection: &Rc<Connection>, request: &mut Request) -> Result<Dispatche
             reply.map(Response::Lookup).boxed_local()
         }
         ApiKey::InitTransactions => {
-            let response = transactions::init(
-                Rc::clone(server),
-                access,
-                connection.accepted_at,
-                decode(request)?,
-            );
+            let response = transactions::init(access, connection.accepted_at, decode(request)?);
             reply(response, Reply::InitTransactions)
         }
         ApiKey::EndTransaction => {
-            let response = transactions::end(
-                Rc::clone(server),
-                access,
-                connection.accepted_at,
-                decode(request)?,
-            );
+            let response = transactions::end(access, connection.accepted_at, decode(request)?);
             reply(response, Reply::EndTransaction)
         }
         ApiKey::TransactionOffsetCommit => {
@@ -335,8 +325,8 @@ fn pass_to_admin(
     api: ApiKey,
     request: &Request,
 ) -> Result<Dispatched, ApiError> {
-    let server = Rc::clone(&connection.server);
-    let handling = server.shared.admin.handle_native(AdminRequest {
+    let access = Rc::clone(&connection.access);
+    let handling = connection.server.shared.admin.handle_native(AdminRequest {
         api,
         connection: Rc::<Connection>::clone(connection),
         arrived_at: request.arrived_at,
@@ -347,7 +337,7 @@ fn pass_to_admin(
         Handling::InProgress(response) => Dispatched::InProgress(Box::pin(async move {
             let response = response
                 .await
-                .inspect_err(|it| server.record_error(it.code));
+                .inspect_err(|it| access.record_error(it.code));
             Response::Reply(response.map_or_else(Reply::error, Reply::Admin))
         })),
     })

@@ -58,7 +58,7 @@ pub(super) async fn heartbeat(
             response.assignment = reply.assignment.as_ref().map(by_topic);
         }
         Err(rejection) => {
-            connection.server.record_error(rejection.code);
+            connection.access.record_error(rejection.code);
             response.error = rejection.code;
             response.error_message = Some(rejection.message.into_owned());
         }
@@ -87,7 +87,7 @@ async fn fetch(connection: Rc<Connection>, request: ShareRequest) -> Response {
     let served = match member.serve(request).await {
         Some(Ok(served)) => served,
         Some(Err(rejection)) => {
-            connection.server.record_error(rejection.code);
+            connection.access.record_error(rejection.code);
             return Response::Reply(Reply::error(rejection));
         }
         None => return Response::Nothing,

@@ -336,7 +336,7 @@ impl Pusher {
             None => self.session.remove(slot),
         }
         self.credit.take(bytes);
-        connection.access.charge(Traffic::Fetch, || bytes);
+        connection.access.charge_fetch(bytes);
         let push = Outgoing::new((ApiKey::Subscribe.code(), self.id), Reply::Push(push), None);
         connection.outbox.push(push);
         match connection.sender.is_blocked.get() {

@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use corelog_collections::DynSort;
 use corelog_protocol::{ErrorCode, TopicId};
-use corelog_shard::Router;
 use corelog_shard::share::AcquiredRecords;
 use corelog_types::ApiError;
 
+use crate::access::Access;
 use crate::access::Throttle;
 use crate::response_part::Part;
-use crate::server::record_error;
 
 #[derive(Default)]
 pub(crate) struct Served {
@@ -44,7 +43,7 @@ impl Served {
     }
 
     /// Merges the entries of each partition, and counts their errors.
-    pub(super) fn finish(&mut self, router: &Router) {
+    pub(super) fn finish(&mut self, access: &Access) {
         self.partitions
             .dyn_sort_by_key(|it| (it.topic_id, it.index));
         self.partitions.dedup_by(|later, first| {
@@ -61,10 +60,10 @@ impl Served {
         let partitions = self.partitions.iter_mut();
         let errors = partitions.flat_map(|it| [&mut it.acknowledge_error, &mut it.fetch_error]);
         for error in errors.flatten() {
-            if router.is_unproven_absence(error.code) {
+            if access.router().is_unproven_absence(error.code) {
                 error.code = ErrorCode::NotLeaderOrFollower;
             }
-            record_error(router, error.code);
+            access.record_error(error.code);
         }
     }
 }

@@ -16,7 +16,7 @@ use futures_util::future::{Either, select};
 use super::request::{NamedPartition, SessionChange, ShareRequest, invalid};
 use super::response::Served;
 use super::sessions::{CLOSING_EPOCH, OPENING_EPOCH, OwnedSessions, ShareSessions};
-use crate::access::{Access, Traffic};
+use crate::access::Access;
 use crate::flow::FlowControl;
 use crate::response_part::Part;
 
@@ -96,9 +96,9 @@ impl Member<'_> {
         }
         served.throttle = match bytes {
             0 => owed,
-            _ => access.charge(Traffic::Fetch, || bytes),
+            _ => access.charge_fetch(bytes),
         };
-        served.finish(router);
+        served.finish(access);
         Ok(served)
     }
 }

@@ -100,6 +100,17 @@ impl PartitionLog {
         self.try_copy_to_tail(batches, OffsetAssignment::Next(leader_epoch), now_ms)
     }
 
+    /// Whether an append waits for memory, disk space or a roll.
+    #[doc(hidden)]
+    pub fn is_appending(&self) -> bool {
+        self.state().is_appending()
+    }
+
+    #[doc(hidden)]
+    pub fn waits_for_memory(&self) -> bool {
+        self.state().waits_for_memory()
+    }
+
     /// Whether `bytes` more go to space that the active segment has.
     #[inline]
     pub(super) fn has_disk_space_for(&self, bytes: usize, now_ms: i64) -> bool {

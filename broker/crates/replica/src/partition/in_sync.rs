@@ -296,6 +296,21 @@ impl IsrTracker {
             })
     }
 
+    /// Of the followers that the high watermark waits for, those with the lowest durable or fsynced
+    /// end offset.
+    pub(super) fn slowest(&self, by_fsync: bool) -> Vec<BrokerId> {
+        let end_of = |follower: &FollowerState| {
+            follower.agreed.map(|it| match by_fsync {
+                true => it.reached.flushed_end_offset,
+                false => durable_end(it.reached, self.durability),
+            })
+        };
+        let counted = || self.followers.iter().filter(|it| it.counts());
+        let lowest = counted().map(end_of).min();
+        let slowest = counted().filter(|it| Some(end_of(it)) == lowest);
+        slowest.map(|it| it.broker).collect()
+    }
+
     /// The committed ISR's size and `min.insync.replicas`, if the ISR is too small.
     pub(super) fn under_min_isr(&self) -> Option<(usize, usize)> {
         let size = 1 + self.followers.iter().filter(|it| it.is_member).count();

@@ -147,6 +147,12 @@ impl Mailbox {
         self.count.get() > 0 && !self.produces.borrow().is_empty()
     }
 
+    /// The numbers of queued and of parked produces.
+    pub(crate) fn counts(&self) -> (usize, usize) {
+        let queued = self.produces.borrow().len();
+        (queued, self.count.get() as usize - queued)
+    }
+
     /// The acks of the produce that is next in the queue.
     pub(crate) fn next_acks(&self) -> Option<Acks> {
         self.produces.borrow().front().map(|it| it.command.acks)

@@ -21,6 +21,7 @@
 //! | `tiering`, `remote_reading`, `local_retention` | records in an object store |
 //! | `leader_lease`, `final_responses`, `leader_transfer` | fencing a deposed leader; planned leader changes |
 //! | `shard_move` | closing for a move to another shard |
+//! | `waits` | what the produces wait for |
 //!
 //! The transport between replicas is in the broker's `replication` module. The methods it calls are
 //! internal, hidden from the documentation, and may change.
@@ -78,6 +79,7 @@ mod tiering;
 mod transactions;
 mod unclean_truncation;
 mod verification;
+mod waits;
 
 pub use assignment::not_leader;
 #[doc(hidden)]
@@ -114,6 +116,7 @@ pub use shared_records::SharedRecords;
 pub use submitted::{FullMailbox, SubmittedProduce};
 pub use tiering::{HistorySource, RemoteBatches, RemoteLog, Tier};
 pub use verification::{TransactionContext, Verification, VerificationQueue};
+pub use waits::{CountWaits, WaitCause};
 
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};

@@ -104,7 +104,7 @@ impl PartitionInner {
             || produce.command.acks != Acks::All && self.check_lease().is_err()
     }
 
-    fn takes_produces(&self) -> bool {
+    pub(super) fn takes_produces(&self) -> bool {
         self.produce_pauses.get() == 0
             && !self.is_mailbox_held()
             && !self.replica.borrow().waits_for_followers()

@@ -30,7 +30,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use corelog_runtime::Progress;
 use corelog_telemetry::metrics::{ClusterSnapshot, NodeStats, encode_page};
-use futures_util::future::join;
+use futures_util::future::{join, join3};
 use tokio::sync::oneshot;
 
 use self::access::Access;
@@ -171,17 +171,15 @@ async fn metrics(
 }
 
 async fn metrics_text(snapshots: &StatsCollector, is_summed: bool) -> String {
-    let ((page, cluster), (lags, share_lags)) = join(
-        join(snapshots.page(), snapshots.cluster()),
-        join(snapshots.lags(), snapshots.share_lags()),
-    )
-    .await;
+    let ((page, cluster, troubles), lags, group_lags) =
+        join3(snapshots.page(), snapshots.lags(), snapshots.group_lags()).await;
     let node = NodeStats {
         cluster,
+        findings: Some(troubles.iter().map(|it| it.kind).collect()),
         ports: snapshots.ports(),
         memory: snapshots.memory(),
         lags,
-        share_lags,
+        group_lags,
         summed: is_summed.then(|| snapshots.last_snapshots()),
     };
     encode_page(page, node, revision_of(snapshots.version))

@@ -7,13 +7,14 @@ use corelog_protocol::ShardId;
 use corelog_runtime::Progress;
 use corelog_runtime::remote::ReplyReceiver;
 use corelog_telemetry::metrics::{
-    ClusterSnapshot, FollowerLags, MemoryStats, Page, PortStats, ShardSnapshot, ShardStats,
-    ShareGroupLags, Times,
+    ClusterSnapshot, FollowerLags, GroupLags, MemoryStats, Page, PortStats, ShardSnapshot,
+    ShardStats, Times,
 };
 use corelog_telemetry::{Trouble, TroubleKind};
-use futures_util::future::{join, join_all};
+use futures_util::future::{join_all, join3};
 
 use super::audit_losses::AuditLosses;
+use super::troubles;
 
 /// After this long a shard counts as unresponsive. Even a busy shard responds within milliseconds.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -22,13 +23,12 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) trait StatsSource: Send + Sync + 'static {
     fn snapshot(&self, shard: ShardId) -> Option<ReplyReceiver<ShardSnapshot>>;
 
-    /// `offsets_max` limits the committed offsets that the shard needs to return.
-    fn figures(&self, shard: ShardId, offsets_max: usize) -> Option<ReplyReceiver<ShardStats>>;
+    fn figures(&self, shard: ShardId) -> Option<ReplyReceiver<ShardStats>>;
 
     fn lags(&self, shard: ShardId) -> Option<ReplyReceiver<FollowerLags>>;
 
-    /// The lag in at most `_max` partitions of the share groups that a shard coordinates.
-    fn share_lags(&self, _shard: ShardId, _max: usize) -> Option<ReplyReceiver<ShareGroupLags>> {
+    /// The lag in at most `_max` partitions of the groups that a shard coordinates.
+    fn group_lags(&self, _shard: ShardId, _max: usize) -> Option<ReplyReceiver<GroupLags>> {
         None
     }
 
@@ -162,21 +162,21 @@ impl StatsCollector {
         all
     }
 
-    /// The lag of share groups, from the shards that respond in time.
-    pub(super) async fn share_lags(&self) -> ShareGroupLags {
-        let mut all = ShareGroupLags::default();
-        let responses = self.query_all(|shard| self.ask.share_lags(shard, self.series_max));
+    /// The lag of groups, from the shards that respond in time.
+    pub(super) async fn group_lags(&self) -> GroupLags {
+        let mut all = GroupLags::default();
+        let responses = self.query_all(|shard| self.ask.group_lags(shard, self.series_max));
         for lags in responses.await.into_iter().flatten() {
-            all.groups.extend(lags.groups);
-            all.left_out += lags.left_out;
+            all.add(lags);
         }
         all
     }
 
     /// Collects the data for `/metrics`. Sums use the last known values of an unresponsive shard.
-    pub(super) async fn page(&self) -> Page {
-        let figures = self.query_all(|shard| self.ask.figures(shard, self.series_max));
-        let (collected, figures) = join(self.collect(), figures).await;
+    pub(super) async fn page(&self) -> (Page, Option<ClusterSnapshot>, Vec<Trouble>) {
+        let figures = self.query_all(|shard| self.ask.figures(shard));
+        let (collected, figures, cluster) = join3(self.collect(), figures, self.cluster()).await;
+        let troubles = self.troubles(&collected, cluster.clone());
         let cached = {
             let last_stats = self.last_stats.lock();
             let mut cached = last_stats.unwrap_or_else(PoisonError::into_inner);
@@ -203,13 +203,26 @@ impl StatsCollector {
             .into_iter()
             .map(|cached| (cached.request_times, cached.figures))
             .unzip();
-        Page {
+        let page = Page {
             uptime: self.begun.elapsed(),
             shards: collected.shards,
             silent: collected.silent,
             request_times,
             figures,
             series_max: self.series_max,
+        };
+        (page, cluster, troubles)
+    }
+
+    /// All that is wrong with this node, also while it starts.
+    pub(super) fn troubles(
+        &self,
+        shards: &ShardSnapshots,
+        cluster: Option<ClusterSnapshot>,
+    ) -> Vec<Trouble> {
+        match self.startup_progress() {
+            Some(step) => vec![TroubleKind::Starting.because(format!("it is starting: {step}"))],
+            None => troubles::of(shards, cluster),
         }
     }
 

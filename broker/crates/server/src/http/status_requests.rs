@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use corelog_controller::NodeStatus;
 use corelog_runtime::remote::{self, ReplyReceiver, ReplySender};
-use corelog_telemetry::{Trouble, TroubleKind};
+use corelog_telemetry::Trouble;
 use futures_util::future::{OptionFuture, join};
 use tokio::sync::mpsc;
 
+use super::metrics_text;
 use super::snapshots::StatsCollector;
-use super::{metrics_text, troubles};
 
 const QUEUED_MAX: usize = 64;
 
@@ -58,9 +58,6 @@ async fn respond(snapshots: Arc<StatsCollector>, mut requests: mpsc::Receiver<Re
 }
 
 async fn current_troubles(snapshots: &StatsCollector) -> Vec<Trouble> {
-    if let Some(progress) = snapshots.startup_progress() {
-        return vec![TroubleKind::Starting.because(format!("it is starting: {progress}"))];
-    }
     let (shards, cluster) = join(snapshots.collect(), snapshots.cluster()).await;
-    troubles::of(&shards, cluster)
+    snapshots.troubles(&shards, cluster)
 }

@@ -44,7 +44,7 @@ where
         None
     }
 
-    fn figures(&self, shard: ShardId, _: usize) -> Option<ReplyReceiver<ShardStats>> {
+    fn figures(&self, shard: ShardId) -> Option<ReplyReceiver<ShardStats>> {
         let partition = PartitionStats {
             partition: PartitionIndex::new(0),
             log_start_offset: Offset::ZERO,

@@ -8,23 +8,21 @@ use corelog_peer::Call;
 use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, OffsetQuery, RouteHint};
 use corelog_replica::partition::{ListOffsetsCommand, OffsetSpec, ReadFrom};
 use corelog_runtime::{now, spawn, timeout};
-use corelog_telemetry::metrics::ShareGroupLags;
+use corelog_telemetry::metrics::GroupLags;
 use corelog_types::{ApiError, TopicPartition};
 use futures_util::future::LocalBoxFuture;
 use serde::{Deserialize, Serialize};
 
 use crate::Router;
+use crate::stats::SCRAPE_TIMEOUT;
 use crate::transactions::RemoteError;
-
-/// How long a scrape waits for the coordinators, and again for the leaders.
-const SCRAPE_TIMEOUT: Duration = Duration::from_millis(750);
 
 /// A partition's log, as its confirmed leader reports it.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct LogOffsets {
     start: Offset,
     /// The high watermark.
-    end: Offset,
+    pub(crate) end: Offset,
     /// Where the epoch of the query ends, if the leader's is newer.
     epoch_end: Option<Offset>,
     pub leader_epoch: LeaderEpoch,
@@ -113,7 +111,7 @@ impl Router {
         Box::pin(self.log_offsets_within(partitions, self.call_timeout()))
     }
 
-    async fn log_offsets_within(
+    pub(crate) async fn log_offsets_within(
         &self,
         partitions: Vec<LogQuery>,
         max_wait: Duration,
@@ -145,9 +143,8 @@ impl Router {
 
     /// The lag in at most `max` partitions of the share groups that this shard coordinates. It
     /// omits those whose coordinator or leader does not respond.
-    pub(crate) async fn share_lags(&self, max: usize) -> ShareGroupLags {
-        let (mut lags, mut groups, mut partitions) =
-            (ShareGroupLags::default(), Vec::new(), Vec::new());
+    pub(crate) async fn share_lags(&self, max: usize) -> GroupLags {
+        let (mut lags, mut groups, mut partitions) = (GroupLags::default(), Vec::new(), Vec::new());
         let deadline = now() + SCRAPE_TIMEOUT;
         for coordinator in self.shard.coordinators.groups().all() {
             if max == 0 || coordinator.stats().groups.get() == 0 {
@@ -171,11 +168,16 @@ impl Router {
                 .into_iter()
                 .zip(&mut logs)
                 .filter_map(|(offset, log)| {
-                    let lag = log.ok()?.lag_of(&offset)?.unsigned_abs();
-                    Some((offset.topic, offset.partition.partition, lag))
+                    let lag = log.ok().and_then(|it| it.lag_of(&offset));
+                    lags.unknown += usize::from(lag.is_none());
+                    Some((
+                        offset.topic,
+                        offset.partition.partition,
+                        lag?.unsigned_abs(),
+                    ))
                 });
-            lags.groups
-                .insert(group.as_str().to_owned(), of_group.collect());
+            let of_group = of_group.collect();
+            lags.share.insert(group.as_str().to_owned(), of_group);
         }
         lags
     }

@@ -22,6 +22,12 @@ impl Counter {
     pub fn get(&self) -> u64 {
         self.0.get()
     }
+
+    /// Returns the count, and starts again at 0.
+    #[doc(hidden)]
+    pub fn take(&self) -> u64 {
+        self.0.take()
+    }
 }
 
 /// A number that goes up and down.
@@ -48,6 +54,19 @@ impl Gauge {
 
     pub fn get(&self) -> u64 {
         self.0.get()
+    }
+
+    /// Increments the gauge until the result is dropped.
+    #[doc(hidden)]
+    pub fn raise(&self) -> impl Drop {
+        struct Raised<'a>(&'a Gauge);
+        impl Drop for Raised<'_> {
+            fn drop(&mut self) {
+                self.0.decrement();
+            }
+        }
+        self.increment();
+        Raised(self)
     }
 }
 

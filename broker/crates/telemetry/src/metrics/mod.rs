@@ -6,6 +6,7 @@
 mod balance;
 mod cell;
 mod cluster;
+mod findings;
 mod lags;
 mod memory;
 mod named_series;
@@ -19,6 +20,7 @@ mod stats;
 pub use balance::{BalanceStats, ForecastStats, RuleStats};
 pub use cell::{Counter, Gauge, Histogram, HistogramSnapshot, LabeledCounter};
 pub use cluster::{ClusterSnapshot, ControllerStats, PartitionStates};
+pub use findings::Findings;
 pub use lags::{FollowerLags, Lag};
 pub use memory::MemoryStats;
 pub use ports::PortStats;
@@ -26,5 +28,5 @@ pub use prometheus::{NodeStats, Page, Times, encode_page};
 pub use requests::{RequestKind, RequestTimes};
 pub use shard_metrics::{AddedMetrics, LabeledSnapshot, ShardMetrics, ShardSnapshot};
 pub use stats::{
-    CommittedOffset, ForwardedFetchStats, PartitionStats, Sent, ShardStats, ShareGroupLags,
+    CommittedOffset, ForwardedFetchStats, GroupLags, PartitionStats, Sent, ShardStats,
 };

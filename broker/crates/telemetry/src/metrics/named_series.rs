@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use corelog_protocol::PartitionIndex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 
-use super::{PartitionStats, ShardStats, ShareGroupLags};
+use super::{GroupLags, PartitionStats, ShardStats};
 use crate::printable::printable_label;
 
 /// A metric's name (without `corelog_`), help text and accessor.
@@ -68,9 +67,7 @@ const SERIES_PER_TOPIC: usize = TOPIC_TRAFFIC.len() + 1;
 #[derive(Debug, Default)]
 pub(super) struct NamedSeries {
     topics: BTreeMap<Arc<str>, Vec<PartitionStats>>,
-    /// Each group's consumer lag, by topic and partition.
-    lags: BTreeMap<String, Vec<(String, PartitionIndex, u64)>>,
-    share_lags: BTreeMap<String, Vec<(String, PartitionIndex, u64)>>,
+    groups: GroupLags,
     /// The topics that get per-partition series.
     by_partition: BTreeMap<Arc<str>, Vec<PartitionStats>>,
     left_out: [(&'static str, usize); 3],
@@ -102,7 +99,7 @@ impl NamedSeries {
     /// partitions.
     pub(super) fn new(
         shards: &[Arc<ShardStats>],
-        mut share_lags: ShareGroupLags,
+        mut groups: GroupLags,
         series_max: usize,
     ) -> Self {
         let mut topics = BTreeMap::<Arc<str>, Vec<PartitionStats>>::new();
@@ -123,15 +120,11 @@ impl NamedSeries {
                 partitions[found].fetch_records += of.sent.records;
             }
         }
-        let mut lags = BTreeMap::<String, Vec<_>>::new();
+        // Only the callers of the released `encode` pass committed offsets this way.
         for at in shards.iter().flat_map(|shard| &shard.committed) {
             let partitions = topics.get(&*at.topic).map_or(&[][..], |found| found);
-            let found = partitions.binary_search_by_key(&at.partition, |it| it.partition);
-            // Skip negative offsets, which only have a meaning for clients.
-            if let (Ok(found), Ok(offset)) = (found, u64::try_from(at.offset)) {
-                let end = partitions[found].high_watermark.get().unsigned_abs();
-                let lag = (at.topic.clone(), at.partition, end.saturating_sub(offset));
-                lags.entry(at.group.clone()).or_default().push(lag);
+            if let Ok(found) = partitions.binary_search_by_key(&at.partition, |it| it.partition) {
+                groups.add_committed(at, partitions[found].high_watermark);
             }
         }
         let mut budget = SeriesBudget {
@@ -141,17 +134,16 @@ impl NamedSeries {
         let mut by_partition = topics.clone();
         topics.retain(|_, _| budget.take(SERIES_PER_TOPIC));
         let topics_left_out = budget.take_left_out();
-        for groups in [&mut lags, &mut share_lags.groups] {
+        for groups in [&mut groups.consumer, &mut groups.share] {
             groups.retain(|_, lags| budget.take(lags.len()));
         }
         let omitted_by_shards: usize = shards.iter().map(|shard| shard.committed_left_out).sum();
-        let groups_left_out = budget.take_left_out() + omitted_by_shards + share_lags.left_out;
+        let groups_left_out = budget.take_left_out() + omitted_by_shards + groups.left_out;
         by_partition
             .retain(|_, partitions| budget.take(PARTITION_METRICS.len() * partitions.len()));
         Self {
             topics,
-            lags,
-            share_lags: share_lags.groups,
+            groups,
             by_partition,
             left_out: [
                 ("topics", topics_left_out),
@@ -197,13 +189,13 @@ impl Collector for NamedSeries {
                 "group_lag_records",
                 "Records that a group has not committed yet. If it grows: the group needs more members, up to \
                  one for each partition, or faster ones.",
-                &self.lags,
+                &self.groups.consumer,
             ),
             (
                 "share_group_lag_records",
                 "Records that a share group has not finished yet. If it grows: the group needs more members, \
                  or faster ones.",
-                &self.share_lags,
+                &self.groups.share,
             ),
         ] {
             let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
@@ -220,6 +212,15 @@ impl Collector for NamedSeries {
                 }
             }
         }
+        let help = "Partitions that are missing from the lag of groups, because their leaders did not respond.";
+        encoder
+            .encode_descriptor(
+                "group_lag_unknown_partitions",
+                help,
+                None,
+                MetricType::Gauge,
+            )?
+            .encode_gauge(&self.groups.unknown)?;
         let mut metric = encoder.encode_descriptor(
             "series_left_out",
             "Series of topics, groups or partitions that are missing here because there would be more than \
@@ -236,7 +237,7 @@ impl Collector for NamedSeries {
 
 #[cfg(test)]
 mod tests {
-    use corelog_protocol::Offset;
+    use corelog_protocol::{Offset, PartitionIndex};
 
     use super::*;
     use crate::metrics::{CommittedOffset, NodeStats, Page, encode_page};
@@ -272,7 +273,7 @@ mod tests {
     }
 
     fn named_series<const N: usize>(shards: [ShardStats; N], series_max: usize) -> NamedSeries {
-        NamedSeries::new(&shards.map(Arc::new), ShareGroupLags::default(), series_max)
+        NamedSeries::new(&shards.map(Arc::new), GroupLags::default(), series_max)
     }
 
     #[test]
@@ -290,7 +291,7 @@ mod tests {
         let lag = |index, lag| ("orders".to_owned(), PartitionIndex::new(index), lag);
         // The high watermark was sampled just before the commit, so the lag clamps to 0.
         let expected = BTreeMap::from([("audit".to_owned(), vec![lag(0, 10), lag(1, 0)])]);
-        assert_eq!(stats.lags, expected);
+        assert_eq!(stats.groups.consumer, expected);
         assert_eq!(stats.topics["orders"].len(), 2);
     }
 
@@ -307,7 +308,7 @@ mod tests {
             let stats = named_series(shards(0), series_max);
             let shown = [
                 stats.topics.len(),
-                stats.lags.len(),
+                stats.groups.consumer.len(),
                 stats.by_partition.len(),
             ];
             (shown, stats.left_out.map(|(_, count)| count))

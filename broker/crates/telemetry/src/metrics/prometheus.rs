@@ -15,11 +15,11 @@ use super::named_series::NamedSeries;
 use super::shard_metrics::LabeledSnapshot;
 use super::shard_sums::{self, Combine};
 use super::{
-    ClusterSnapshot, FollowerLags, HistogramSnapshot, MemoryStats, PortStats, RequestKind,
-    ShardSnapshot, ShardStats, ShareGroupLags,
+    ClusterSnapshot, Findings, FollowerLags, GroupLags, HistogramSnapshot, MemoryStats, PortStats,
+    RequestKind, ShardSnapshot, ShardStats,
 };
 
-const PREFIX: &str = "corelog";
+pub(super) const PREFIX: &str = "corelog";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// One shard's request latencies.
@@ -45,10 +45,11 @@ pub struct Page {
 #[derive(Debug, Default)]
 pub struct NodeStats {
     pub cluster: Option<ClusterSnapshot>,
+    pub findings: Option<Findings>,
     pub ports: Option<PortStats>,
     pub memory: Option<MemoryStats>,
     pub lags: FollowerLags,
-    pub share_lags: ShareGroupLags,
+    pub group_lags: GroupLags,
     /// If set, the page has the sums of these snapshots instead of a series for each shard.
     pub summed: Option<Vec<Arc<ShardSnapshot>>>,
 }
@@ -58,15 +59,19 @@ pub struct NodeStats {
 pub fn encode_page(page: Page, node: NodeStats, revision: &'static str) -> String {
     let NodeStats {
         cluster,
+        findings,
         ports,
         memory,
         lags,
-        share_lags,
+        group_lags,
         summed,
     } = node;
     let mut registry = Registry::with_prefix(PREFIX);
     if let Some(cluster) = cluster {
         registry.register_collector(Box::new(cluster));
+    }
+    if let Some(findings) = findings {
+        registry.register_collector(Box::new(findings));
     }
     if let Some(ports) = ports {
         registry.register_collector(Box::new(ports));
@@ -85,7 +90,7 @@ pub fn encode_page(page: Page, node: NodeStats, revision: &'static str) -> Strin
         summed,
         request_times: page.request_times,
     }));
-    let named = NamedSeries::new(&page.figures, share_lags, page.series_max);
+    let named = NamedSeries::new(&page.figures, group_lags, page.series_max);
     registry.register_collector(Box::new(named));
     let mut text = String::new();
     text::encode(&mut text, &registry).expect("writing to a string does not fail");

@@ -156,7 +156,12 @@ shard_metrics! {
     #[non_exhaustive]
     pub struct AddedMetrics {}
     counters {}
-    gauges {}
+    gauges {
+        /// Requests that wait for the memory in which they are received.
+        requests_waiting_for_memory;
+        /// Produces that a quota delays now.
+        produces_throttled;
+    }
     labeled {}
 }
 

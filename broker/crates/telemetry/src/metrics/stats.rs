@@ -63,11 +63,35 @@ pub struct ShardStats {
     pub committed_left_out: usize,
 }
 
-/// The lag of the share groups that a shard or a broker coordinates.
+/// Each group's lag, by topic and partition.
+pub(super) type Lags = BTreeMap<String, Vec<(String, PartitionIndex, u64)>>;
+
+/// The lag of the groups that a shard or a broker coordinates.
 #[derive(Debug, Default)]
-pub struct ShareGroupLags {
-    /// Each group's lag, by topic and partition.
-    pub groups: BTreeMap<String, Vec<(String, PartitionIndex, u64)>>,
+#[non_exhaustive]
+pub struct GroupLags {
+    pub consumer: Lags,
+    pub share: Lags,
     /// How many partitions were omitted because of the requested limit.
     pub left_out: usize,
+    /// How many were omitted because their leaders did not respond.
+    pub unknown: usize,
+}
+
+impl GroupLags {
+    pub fn add(&mut self, more: Self) {
+        self.consumer.extend(more.consumer);
+        self.share.extend(more.share);
+        self.left_out += more.left_out;
+        self.unknown += more.unknown;
+    }
+
+    /// Skips a negative offset, which only has a meaning for clients.
+    pub fn add_committed(&mut self, at: &CommittedOffset, high_watermark: Offset) {
+        if let Ok(offset) = u64::try_from(at.offset) {
+            let lag = high_watermark.get().unsigned_abs().saturating_sub(offset);
+            let lags = self.consumer.entry(at.group.clone()).or_default();
+            lags.push((at.topic.clone(), at.partition, lag));
+        }
+    }
 }

@@ -8,6 +8,7 @@ mod overview;
 mod paging;
 mod reset;
 mod topics;
+mod traffic;
 mod transactions;
 
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use serde_json::{Value, json};
 use super::Console;
 use super::error::{ApiError, JSON};
 use super::sampler::Latest;
+pub(super) use traffic::LatestTraffic;
 
 /// How long a screen waits for a detail that samples lack, before it is shown without it.
 const DETAIL_TIMEOUT: Duration = Duration::from_millis(500);
@@ -46,6 +48,7 @@ pub(super) fn routes(console: Arc<Console>) -> Router {
         .route("/api/group/reset", get(reset::preview))
         .route("/api/transactions", get(transactions::open))
         .route("/api/transactions/hanging", get(transactions::hanging))
+        .route("/api/traffic", get(traffic::traffic))
         .with_state(console)
 }
 

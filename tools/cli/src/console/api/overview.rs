@@ -14,15 +14,9 @@ use crate::console::sample::disk_of;
 pub(super) async fn overview(State(console): Shared) -> Reply {
     let latest = console.sampler.latest();
     let (sample, history) = (&latest.sample, &latest.history);
-    let errors = [
-        ("brokers", sample.cluster.as_ref().err()),
-        ("groups", sample.groups.error.as_ref()),
-        ("transactions", sample.transactions.error.as_ref()),
-        ("shards", sample.shards.as_ref().err()),
-    ];
-    let unavailable = errors
-        .into_iter()
-        .filter_map(|(part, error)| Some(json!({ "part": part, "error": error?.message })));
+    let unavailable = sample.unavailable();
+    let unavailable =
+        unavailable.map(|(part, error)| json!({ "part": part, "error": error.message }));
     let cluster = sample.cluster.as_ref().ok();
     let live = sample.brokers().filter(|it| it.state == Live).count();
     let disks = sample.brokers().filter_map(disk_of);

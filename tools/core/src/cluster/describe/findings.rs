@@ -10,7 +10,7 @@ use serde::ser::SerializeStruct;
 use serde::{Serialize, Serializer};
 
 use super::replication::add_effects;
-use super::{Broker, Member, Overview, State, manual};
+use super::{Broker, Member, Overview, State};
 use crate::cluster::listed;
 use crate::output::TextWriter;
 use crate::replicas::is_internal;
@@ -31,7 +31,7 @@ impl Finding {
         writeln!(out)?;
         writeln!(out, "{}", self.what)?;
         writeln!(out, "  {}", self.remedy)?;
-        writeln!(out, "  manual: {}", manual::entry(self.kind))
+        writeln!(out, "  manual: {}", self.kind.manual_entry())
     }
 }
 
@@ -41,7 +41,7 @@ impl Serialize for Finding {
         fields.serialize_field("kind", self.kind.name())?;
         fields.serialize_field("what", &self.what)?;
         fields.serialize_field("remedy", &self.remedy)?;
-        fields.serialize_field("manual", manual::entry(self.kind))?;
+        fields.serialize_field("manual", self.kind.manual_entry())?;
         fields.end()
     }
 }

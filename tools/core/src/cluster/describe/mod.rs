@@ -4,7 +4,6 @@ mod balance;
 mod findings;
 mod forecast;
 pub mod health;
-pub mod manual;
 pub mod nodes;
 mod quarantine;
 mod replication;

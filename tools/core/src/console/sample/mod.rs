@@ -158,6 +158,19 @@ impl Sample {
         self.groups.error.is_none() && self.transactions.error.is_none()
     }
 
+    /// The parts that have failed.
+    pub fn unavailable(&self) -> impl Iterator<Item = (&'static str, &ApiError)> {
+        let errors = [
+            ("brokers", self.cluster.as_ref().err()),
+            ("groups", self.groups.error.as_ref()),
+            ("transactions", self.transactions.error.as_ref()),
+            ("shards", self.shards.as_ref().err()),
+        ];
+        errors
+            .into_iter()
+            .filter_map(|(part, error)| Some((part, error?)))
+    }
+
     pub fn brokers(&self) -> impl Iterator<Item = &Broker> {
         self.cluster.iter().flat_map(|it| &it.brokers)
     }

@@ -1,12 +1,18 @@
 //! The copier's metrics, in Prometheus's text format.
 
 use std::io::Write;
+use std::iter::repeat_n;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
+use corelog_telemetry::TroubleKind;
+use corelog_telemetry::metrics::Findings;
 
 use super::Copier;
 use super::topic::Topic;
+use crate::mirror::now;
+use crate::mirror::state::{MirrorState, State};
+use crate::mirror::watch::Snapshot;
 
 /// The body of `/metrics`, which the copier replaces at each interval.
 #[derive(Clone, Default)]
@@ -123,7 +129,31 @@ fn render(copier: &Copier<'_>, mut text: Vec<u8>) -> Vec<u8> {
             }
         }
     }
+    text.extend(findings(copier).into_text().as_bytes());
     text
+}
+
+/// What `corelog mirror status` would find, for each topic. It does not depend on the stored
+/// reports, which the copier may be unable to write.
+fn findings(copier: &Copier<'_>) -> Findings {
+    let (stored, topics) = (copier.state.get(), copier.topics.borrow());
+    let mut snapshot = Snapshot {
+        at: now(),
+        mirrors: Vec::new(),
+        state: State::default(),
+        error: None,
+    };
+    let of_topics = topics.by_name.values().filter_map(|topic| {
+        let (id, mut state) = (topic.mirror.id, Box::<MirrorState>::default());
+        state.report = Some(copier.report(topic, snapshot.at));
+        if let Some(stored) = stored.mirrors.get(&id) {
+            state.skipped.clone_from(&stored.skipped);
+        }
+        snapshot.state.mirrors = [(id, state)].into();
+        Some(snapshot.problem_of(&topic.mirror)?.0)
+    });
+    let refused = repeat_n(TroubleKind::MirrorStopped, copier.refusals.borrow().len());
+    of_topics.chain(refused).collect()
 }
 
 fn declare(text: &mut Vec<u8>, name: &str, help: &str) {

@@ -32,7 +32,7 @@ pub(super) async fn run(copier: &Copier<'_>) {
 }
 
 impl Copier<'_> {
-    fn report(&self, topic: &Topic, now: Millis) -> Report {
+    pub(super) fn report(&self, topic: &Topic, now: Millis) -> Report {
         let (discovery, groups) = (
             self.discovery_failure.borrow(),
             self.groups_failure.borrow(),

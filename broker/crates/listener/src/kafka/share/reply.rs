@@ -63,7 +63,7 @@ impl ShareReply {
         buffer: &mut SendBuffer,
     ) -> Result<(), CloseReason> {
         if let Some(error) = &self.error {
-            connection.server.record_error(error.code);
+            connection.access.record_error(error.code);
         }
         let image = connection.server.router.latest_image();
         let mut leaders = Leaders::new(connection, &image);

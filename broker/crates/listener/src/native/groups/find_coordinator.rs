@@ -35,7 +35,7 @@ pub(in crate::native) async fn find_coordinators(
                 shard: location.shard,
             },
             Err(rejection) => {
-                server.record_error(rejection.code);
+                access.record_error(rejection.code);
                 let (error, error_message) = error_parts(rejection);
                 Coordinator {
                     group,

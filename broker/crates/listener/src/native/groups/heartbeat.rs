@@ -13,7 +13,6 @@ use corelog_protocol::native::messages::{
 };
 use corelog_types::{ApiError, GroupId};
 
-use super::super::server::Server;
 use super::error_parts;
 use crate::access::Access;
 use crate::groups::{self, check_text, group_id, member_id};
@@ -25,7 +24,6 @@ pub(in crate::native) struct ClientInfo {
 }
 
 pub(in crate::native) async fn heartbeat(
-    server: Rc<Server>,
     access: Rc<Access>,
     sender: ClientInfo,
     request: ConsumerGroupHeartbeatRequest,
@@ -42,7 +40,7 @@ pub(in crate::native) async fn heartbeat(
         Ok(Response::Heartbeat(reply)) => to_response(reply),
         Ok(other) => unreachable!("unexpected response: {other:?}"),
         Err(rejection) => {
-            server.record_error(rejection.code);
+            access.record_error(rejection.code);
             let (error, message) = error_parts(rejection);
             ConsumerGroupHeartbeatResponse::refused(error, message)
         }

@@ -78,7 +78,7 @@ pub(in crate::native) async fn commit_in_transaction(
 ) -> TransactionOffsetCommitResponse {
     if let Err(denial) = access.check_transactional_id(Operation::Write, &request.transactional_id)
     {
-        server.record_error(denial.code);
+        access.record_error(denial.code);
         let (error, message) = error_parts(denial);
         return TransactionOffsetCommitResponse(OffsetCommitResponse::refused(error, message));
     }
@@ -112,7 +112,7 @@ async fn commit_as(
     command: impl FnOnce(MemberIdentity, Vec<Commit>) -> Result<Command, ApiError>,
 ) -> OffsetCommitResponse {
     let error_response = |rejection: ApiError| {
-        server.record_error(rejection.code);
+        access.record_error(rejection.code);
         let (error, message) = error_parts(rejection);
         OffsetCommitResponse::refused(error, message)
     };
@@ -160,7 +160,7 @@ async fn commit_as(
                     return error_response(ApiError { code, ..rejection });
                 }
                 Err(rejection) => {
-                    server.record_error(rejection.code);
+                    access.record_error(rejection.code);
                     error_parts(rejection)
                 }
             };
@@ -265,7 +265,7 @@ async fn fetch_offsets(
     require_stable: bool,
 ) -> OffsetFetchResponse {
     let error_response = |rejection: ApiError| {
-        server.record_error(rejection.code);
+        access.record_error(rejection.code);
         let (error, message) = error_parts(rejection);
         OffsetFetchResponse::refused(error, message)
     };

@@ -11,10 +11,8 @@ use corelog_types::{ProducerIdAndEpoch, TransactionVersion};
 
 use super::{next_producer_epoch, parts};
 use crate::access::Access;
-use crate::native::server::Server;
 
 pub(in crate::native) async fn handle(
-    server: Rc<Server>,
     access: Rc<Access>,
     accepted_at: Instant,
     request: EndTransactionRequest,
@@ -29,7 +27,7 @@ pub(in crate::native) async fn handle(
         accepted_at,
     };
     let (outcome, hint) = next_producer_epoch(&access, &request.transactional_id, command).await;
-    let (producer, error, error_message) = parts(&server, outcome);
+    let (producer, error, error_message) = parts(&access, outcome);
     EndTransactionResponse {
         error,
         error_message,

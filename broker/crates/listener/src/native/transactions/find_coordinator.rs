@@ -27,7 +27,7 @@ pub(in crate::native) async fn handle(
             Err(rejection) => Err(rejection),
         };
         let location = server.router.proven_coordinator(location).await;
-        let (location, error, error_message) = parts(&server, location);
+        let (location, error, error_message) = parts(&access, location);
         coordinators.push(TransactionCoordinator {
             transactional_id,
             error,

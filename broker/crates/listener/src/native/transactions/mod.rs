@@ -19,7 +19,6 @@ use corelog_types::{
     ApiError, ProducerIdAndEpoch, TransactionVersion, TransactionalId, TransactionalProducer,
 };
 
-use super::server::Server;
 use crate::access::Access;
 use crate::transactions::producer_of;
 
@@ -55,13 +54,13 @@ async fn next_producer_epoch(
 
 /// Splits a result into value, error code and message, and counts the error.
 fn parts<T>(
-    server: &Server,
+    access: &Access,
     outcome: Result<T, ApiError>,
 ) -> (Option<T>, ErrorCode, Option<String>) {
     match outcome {
         Ok(value) => (Some(value), ErrorCode::None, None),
         Err(rejection) => {
-            server.record_error(rejection.code);
+            access.record_error(rejection.code);
             (None, rejection.code, Some(rejection.message.into_owned()))
         }
     }

@@ -314,6 +314,10 @@ impl LogState {
         (self.appending, self.waits_for_memory) = (appending, false);
     }
 
+    pub(crate) fn waits_for_memory(&self) -> bool {
+        self.waits_for_memory
+    }
+
     pub(crate) fn set_waits_for_memory(&mut self, waits: bool) {
         self.waits_for_memory = waits;
     }

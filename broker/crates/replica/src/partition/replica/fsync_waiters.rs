@@ -62,6 +62,10 @@ impl<P> FsyncWaiters<P> {
         over
     }
 
+    pub(super) fn last_offsets(&self) -> impl Iterator<Item = Offset> {
+        self.waiting.iter().map(|it| it.0.last_offset)
+    }
+
     pub(super) fn earliest_deadline(&self) -> Option<Instant> {
         self.waiting.iter().map(|(_, _, deadline)| *deadline).min()
     }

@@ -5,10 +5,11 @@ use corelog_protocol::{Acks, Durability, ErrorCode, LeaderEpoch, Offset, Timesta
 use corelog_runtime::Instant;
 use corelog_types::ApiError;
 
-use super::{Completions, Replica};
+use super::{Completions, LogOffsets, Replica};
 use crate::partition::canary::{Canary, is_planted};
 use crate::partition::log_validator::{AppendOrigin, CheckedBatches};
 use crate::partition::request::{Outcome, ProduceOutcome, Produced};
+use crate::partition::waits::{CountWaits, WaitCause};
 
 /// Limit per partition on duplicates waiting for their originals to become durable. Further ones
 /// get REQUEST_TIMED_OUT, as they would after a long wait.
@@ -456,6 +457,58 @@ impl<P> Replica<P> {
                 .pending_appends
                 .iter()
                 .any(|append| append.waiting.is_some())
+    }
+
+    /// Counts the appended produces that have no response yet. One that lacks both the local disk
+    /// and a follower waits for the disk.
+    pub(crate) fn count_waits(&self, log: LogOffsets, count: &mut CountWaits<'_>) {
+        let appends = self.pending_appends.iter();
+        let appends =
+            appends.filter_map(|it| it.waiting.as_ref().map(|_| (it.last_offset, it.acks)));
+        let retries = self.retries.iter();
+        let retries = retries.map(|it| (it.original.last_offset, it.acks));
+        let plain = appends
+            .chain(retries)
+            .map(|(last, acks)| (last, acks, false));
+        let transactional = self.fsync_waiters.last_offsets();
+        let elsewhere = self.replicated_offsets();
+        let (mut disk, mut shard, mut followers) = (0.0, 0.0, [0.0; 2]);
+        for (last, acks, needs_fsync) in plain.chain(transactional.map(|it| (it, Acks::All, true)))
+        {
+            let (local_end, replicated_end) = match needs_fsync {
+                true => (log.flushed_end_offset, elsewhere.flushed),
+                false => (log.durable_end_offset, elsewhere.durable),
+            };
+            if last >= local_end {
+                disk += 1.0;
+            } else if acks == Acks::All && last >= replicated_end {
+                followers[usize::from(needs_fsync)] += 1.0;
+            } else {
+                shard += 1.0;
+            }
+        }
+        count(WaitCause::Disk, disk);
+        count(WaitCause::Shard, shard);
+        self.count_replication_waits(followers[0], false, count);
+        self.count_replication_waits(followers[1], true, count);
+    }
+
+    /// Divides `produces` among the followers that hold back the high watermark.
+    pub(crate) fn count_replication_waits(
+        &self,
+        produces: f64,
+        needs_fsync: bool,
+        count: &mut CountWaits<'_>,
+    ) {
+        if produces == 0.0 {
+            return;
+        }
+        let slowest = self.isr_tracker().map(|it| it.slowest(needs_fsync));
+        match &slowest.unwrap_or_default()[..] {
+            [] => count(WaitCause::Other, produces),
+            slowest => (slowest.iter())
+                .for_each(|it| count(WaitCause::Follower(*it), produces / slowest.len() as f64)),
+        }
     }
 
     /// Fails fast below `min.insync.replicas`, where the high watermark cannot advance.

@@ -178,7 +178,7 @@ fn the_lag_omits_records_that_are_done() {
         let coordinator = broker.shards[owner_of(partition_of(&OFFSETS, 0))].router();
         let lags = coordinator.share_lags(4).await;
         assert_eq!(
-            Vec::from_iter(lags.groups[GROUP].iter().map(|it| it.2)),
+            Vec::from_iter(lags.share[GROUP].iter().map(|it| it.2)),
             [7, 0, 0, 0]
         );
         assert_eq!(coordinator.share_lags(3).await.left_out, 4);
