@@ -23,6 +23,23 @@ pub enum PropertiesError {
     Escape(usize),
 }
 
+/// The text of a file that a person has saved, without its byte-order mark: UTF-16 by that mark,
+/// else UTF-8, else ISO 8859-1, as which Kafka reads properties.
+pub fn decode(bytes: &[u8]) -> String {
+    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+        let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
+        String::from_utf16_lossy(&units)
+    };
+    match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => match std::str::from_utf8(rest) {
+            Ok(text) => text.to_owned(),
+            Err(_) => rest.iter().copied().map(char::from).collect(),
+        },
+    }
+}
+
 /// The properties in the order of the file, repeated keys included.
 pub fn parse(text: &str) -> Result<Vec<Property>, PropertiesError> {
     let text = text.replace("\r\n", "\n");
@@ -118,6 +135,19 @@ mod tests {
             (r"\u0061=\u00e9\uD83D\uDE00ü", "1:a=é😀ü;"),
         ] {
             assert_eq!(read(text).as_deref(), Ok(expected), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn a_file_is_decoded_as_editors_save_it() {
+        for bytes in [
+            &b"a\xc3\xa9"[..],
+            b"\xef\xbb\xbfa\xc3\xa9",
+            b"\xff\xfea\0\xe9\0",
+            b"\xfe\xff\0a\0\xe9",
+            b"a\xe9",
+        ] {
+            assert_eq!(decode(bytes), "aé", "{bytes:?}");
         }
     }
 

@@ -201,6 +201,19 @@ fn credentials_are_refused_on_the_command_line_and_never_printed() {
     }
 }
 
+#[test]
+fn a_stores_file_may_begin_with_a_byte_order_mark() {
+    let store = OldStore::new();
+    let (url, file) = (store.url(), store.root.path().join("keys"));
+    let text = "\u{feff}# keys\r\nregion=eu-west-1\r\n";
+    let utf16 = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+    for bytes in [text.as_bytes(), &utf16] {
+        fs::write(&file, bytes).unwrap();
+        let listed = remote(&["list", &url, "--store-config", file.to_str().unwrap()]);
+        assert!(listed.status.success(), "{listed:?}");
+    }
+}
+
 #[tokio::test]
 async fn a_restore_creates_topics_and_offsets_and_can_be_repeated() {
     let (store, dir) = (OldStore::new(), tempfile::tempdir().unwrap());

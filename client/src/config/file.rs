@@ -28,7 +28,7 @@ impl ClientConfig {
         let path = path.as_ref();
         read_bounded(path)
             .map_err(|error| format!("cannot read the client's settings: {error}"))
-            .and_then(|bytes| parse(&decode(bytes)))
+            .and_then(|bytes| parse(&properties::decode(&bytes)))
             .map_err(|reason| ConfigError::File {
                 path: path.to_owned(),
                 reason,
@@ -48,12 +48,6 @@ pub(super) fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
         )));
     }
     Ok(bytes)
-}
-
-/// What is not UTF-8 is Latin-1, as for Java.
-fn decode(bytes: Vec<u8>) -> String {
-    String::from_utf8(bytes)
-        .unwrap_or_else(|it| it.into_bytes().into_iter().map(char::from).collect())
 }
 
 fn parse(text: &str) -> Result<ClientConfig, String> {
@@ -146,7 +140,6 @@ mod tests {
         ] {
             assert_eq!(parse(text).expect(text).get(name), Some(value), "{text}");
         }
-        assert_eq!(decode(b"caf\xe9".to_vec()), "café");
     }
 
     #[test]

@@ -172,7 +172,9 @@ impl PartialEq for TokenProvider {
 impl Eq for TokenProvider {}
 
 async fn read_token(path: PathBuf) -> TokenResult {
-    let read = move || match std::fs::read_to_string(&path).as_deref().map(str::trim) {
+    let text =
+        |path: &PathBuf| std::fs::read(path).map(|it| corelog_protocol::properties::decode(&it));
+    let read = move || match text(&path).as_deref().map(str::trim) {
         Ok("") => Err(format!("{} is empty", path.display())),
         Ok(token) => Ok(token.to_owned()),
         Err(error) => Err(format!("cannot read {}: {error}", path.display())),

@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 
 use corelog_config::BrokerConfig;
+use corelog_protocol::properties::decode;
 use corelog_protocol::sasl::{MIN_ITERATIONS, ScramCredential, ScramMechanism};
 use corelog_protocol::security::{Acl, ResourceType};
 use corelog_security::{Credentials, Principal};
@@ -57,7 +58,7 @@ impl InitialUsers {
     /// A missing file has no users, so that it can be deleted after the first start.
     fn read(path: &Path) -> Result<Self, SettingError> {
         let parsed = match read_file(path, MAX_FILE_BYTES) {
-            Ok(bytes) => Self::parse(&bytes),
+            Ok(bytes) => Self::parse(decode(&bytes).as_bytes()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
             Err(error) => Err(error.to_string()),
         };

@@ -7,6 +7,7 @@ use corelog_backup::ClusterStore;
 use corelog_cli_core::remote::explained;
 use corelog_client::{Admin, RemoteLogs};
 use corelog_objects::{ObjectStore, StoreConfig, StoreUrl};
+use corelog_protocol::properties;
 use corelog_remote::ClusterPrefix;
 
 use super::arguments::{LogsArguments, StoreArguments};
@@ -45,7 +46,8 @@ impl Options {
         let mut options = Vec::new();
         if let Some(path) = &arguments.file {
             let file = path.display();
-            let text = fs::read_to_string(path).with_context(|| format!("cannot read {file}"))?;
+            let bytes = fs::read(path).with_context(|| format!("cannot read {file}"))?;
+            let text = properties::decode(&bytes);
             let lines = (1..).zip(text.lines().map(str::trim));
             for (number, line) in lines.filter(|(_, it)| !it.is_empty() && !it.starts_with('#')) {
                 let wrong = || UsageError(format!("line {number} of {file} is not NAME=VALUE"));

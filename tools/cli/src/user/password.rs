@@ -31,7 +31,8 @@ fn first_line(input: impl BufRead) -> anyhow::Result<String> {
     let line = line
         .transpose()
         .context("cannot read the password from stdin")?;
-    checked(&line.unwrap_or_default())
+    // An editor's byte-order mark would become part of a password that nobody can type.
+    checked(line.unwrap_or_default().trim_start_matches('\u{feff}'))
 }
 
 fn checked(password: &str) -> anyhow::Result<String> {
@@ -55,8 +56,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_line_end_is_removed() {
-        for input in [" pä ss ", " pä ss \n", " pä ss \r\nmore\n"] {
+    fn only_the_line_end_and_a_byte_order_mark_are_removed() {
+        for input in [
+            " pä ss ",
+            "\u{feff} pä ss ",
+            " pä ss \n",
+            " pä ss \r\nmore\n",
+        ] {
             assert_eq!(
                 first_line(input.as_bytes()).ok().as_deref(),
                 Some(" pä ss ")

@@ -22,7 +22,7 @@ struct Key {
 impl KeySet {
     /// Skips keys of other types and uses, as section 5 advises. `None` if `json` is no key set.
     pub(super) fn parse(json: &[u8]) -> Option<Self> {
-        let set: Value = serde_json::from_slice(json).ok()?;
+        let set: Value = serde_json::from_str(&corelog_protocol::properties::decode(json)).ok()?;
         Some(Self(
             set["keys"]
                 .as_array()?

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use super::{ConfigError, ConfigLayers, Dialect, Entry, Origin, key_names};
 use crate::kafka;
-use crate::properties::{self, Property};
+use crate::properties::{self, Property, decode};
 
 impl ConfigLayers {
     /// Reads `bytes`, the contents of the file at `path`, as TOML or as Java properties.
@@ -117,22 +117,6 @@ fn syntax_error(text: &str, error: &toml::de::Error) -> String {
         false => "",
     };
     format!("TOML parse error{position}: {}{hint}", error.message())
-}
-
-/// UTF-16 by its byte-order mark, else UTF-8, else ISO 8859-1, as which Kafka reads properties.
-fn decode(bytes: &[u8]) -> String {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16_lossy(&units)
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => match std::str::from_utf8(rest) {
-            Ok(text) => text.to_owned(),
-            Err(_) => rest.iter().copied().map(char::from).collect(),
-        },
-    }
 }
 
 /// Reads a file that a setting or variable names, in the encodings of the configuration file.

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::Read;
 
 use corelog_collections::DynSort;
+use corelog_protocol::properties;
 use object_store::Certificate;
 
 use crate::config::{CA_FILE, OPTIONS_FILE, TIMEOUT_NAMES};
@@ -124,11 +125,10 @@ fn parse(config: &StoreConfig, text: &str) -> Result<Vec<(String, String)>, Stri
 }
 
 fn read_text(option: &str, path: &str) -> Result<String, StoreError> {
-    let mut text = String::new();
-    let read =
-        File::open(path).and_then(|it| it.take(FILE_BYTES_MAX + 1).read_to_string(&mut text));
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|it| it.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
     let cause = match read {
-        Ok(size) if size as u64 <= FILE_BYTES_MAX => return Ok(text),
+        Ok(size) if size as u64 <= FILE_BYTES_MAX => return Ok(properties::decode(&bytes)),
         Ok(_) => format!("it is larger than {FILE_BYTES_MAX} bytes"),
         Err(error) => error.to_string(),
     };

@@ -57,6 +57,15 @@ async fn changed_keys_are_used_without_a_restart() {
 }
 
 #[tokio::test]
+async fn a_file_may_begin_with_a_byte_order_mark() {
+    let (endpoint, mut heads) = serve(vec![answer(200, "")]).await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, format!("\u{feff}{}", keys("marked"))).unwrap();
+    put(&store_of(&endpoint, file.path()), "a", "1").await;
+    assert!(heads.recv().await.unwrap().contains("Credential=marked/"));
+}
+
+#[tokio::test]
 async fn a_file_that_is_broken_or_names_another_store_leaves_the_keys_in_use() {
     let texts = [
         None,
