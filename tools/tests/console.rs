@@ -79,6 +79,11 @@ fn bad_queries_are_explained(console: &Console) {
     console.refuses("topics/none/settings", 404, "none");
     console.refuses("group?name=none", 404, "group none");
     console.refuses("group/reset?name=g&topic=orders&to=soon", 400, "earliest");
+    console.refuses(
+        "group/reset?name=g&topic=orders&to=1796119200",
+        400,
+        "seconds",
+    );
     console.refuses("history?of=topic", 400, "`name`");
 }
 

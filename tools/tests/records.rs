@@ -332,8 +332,84 @@ fn a_timestamp_in_seconds_gets_a_warning() {
     producing.stderr(Stdio::piped());
     let mut producing = Running::start(producing);
     producing.feed_last(br#"{"value":1,"timestamp":1796119200}"#.to_vec());
-    assert!(producing.next_error().contains("line 1 is in 1970"));
+    assert!(producing.next_error().contains("1796119200 is in 1970"));
     producing.wait();
+}
+
+/// Partition 0 has a record for each of three days, and then a late one. Partition 1 has one.
+fn three_days() -> Fixture {
+    let shop = Fixture::open(&[("orders", "2")]);
+    let at = |day| format!("{{\"time\":\"2026-12-0{day}\",\"value\":\"{day}\"}}\n");
+    shop.produce(
+        &["orders", "--json", "-p", "0"],
+        &[1, 2, 3, 1].map(at).concat(),
+    );
+    shop.produce(&["orders", "--json", "-p", "1"], &at(2));
+    shop
+}
+
+#[test]
+fn a_time_in_seconds_moves_no_group_and_warns_a_reader() {
+    let shop = three_days();
+    let reset = |to: &'static str| {
+        [
+            "group",
+            "reset-offsets",
+            "g",
+            "--topic=orders",
+            "--execute",
+            to,
+        ]
+    };
+    shop.broker.run(&reset("--to-latest"));
+    let refusal = shop.rejected_with(2, &reset("--to-timestamp=1796119200"));
+    assert!(
+        refusal.contains("seconds, write 1796119200000"),
+        "{refusal}"
+    );
+    assert_eq!(shop.consume(&["orders", "-g", "g"]), "");
+    shop.broker.run(&reset("--to-timestamp=0"));
+    assert_eq!(shop.consume(&["orders", "-g", "g"]).lines().count(), 5);
+    for line in [
+        "consume orders -e -o s@1796119200",
+        "consume orders -e -o e@1796119200",
+        "topic offsets orders --since 1796119200",
+        "config set --cluster automation.paused.until.ms=1796119200",
+    ] {
+        let warning = shop.rejected_with(0, &Vec::from_iter(line.split(' ')));
+        assert_eq!(warning.matches("is in 1970").count(), 1, "{line}");
+    }
+}
+
+#[test]
+fn each_partition_stops_at_its_first_record_of_a_time() {
+    let shop = three_days();
+    let stop = "e@2026-12-03";
+    let span = shop.consume(&["orders", "-o", "s@2026-12-02", "-o", stop]);
+    assert_eq!(span, "2\n2\n");
+    assert_eq!(shop.consume(&["orders", "-o", "e@2026-12-02"]), "1\n");
+    assert_eq!(shop.consume(&["orders", "--last=3", "-o", stop]), "2\n2\n");
+    for twice in [["-o1", "-o2"], ["-oe@1", "-oe@2"]] {
+        shop.rejected_with(2, &["consume", "orders", twice[0], twice[1]]);
+    }
+
+    // Without -e, partition 1 waits for a later record.
+    let readers = [&[][..], &["-g", "g"]].map(|group| {
+        let arguments = [&["consume", "orders", "-o", stop], group].concat();
+        let mut reader = Running::start(shop.broker.corelog(&arguments));
+        let lines = [(); 3].map(|()| reader.next_line());
+        assert_eq!(sorted(&lines.join("\n")), ["1", "2", "2"]);
+        reader
+    });
+    shop.produce(
+        &["orders", "--json", "-p", "1"],
+        r#"{"time":"2026-12-04","value":"4"}"#,
+    );
+    for reader in readers {
+        assert_eq!(reader.wait(), [""; 0]);
+    }
+    let rest = shop.consume(&["orders", "-g", "g"]);
+    assert_eq!(sorted(&rest), ["1", "3", "4"]);
 }
 
 #[test]

@@ -39,6 +39,13 @@ async fn carry_out(
         } => describe(admin, owner.into(), *all, *verbose, format).await?,
         ConfigCommand::Get { owner, names } => get(admin, owner.into(), names, format).await?,
         ConfigCommand::Set { owner, settings } => {
+            for setting in settings
+                .iter()
+                .filter(|it| it.name == corelog_config::PAUSED_UNTIL)
+            {
+                // The broker judges the value.
+                let _ = crate::moment::with_warning(&setting.value);
+            }
             let changes = settings.iter().map(|setting| ConfigChange {
                 name: setting.name.clone(),
                 value: Some(setting.value.clone()),

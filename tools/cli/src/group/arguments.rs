@@ -8,7 +8,7 @@ use corelog_client::{PartitionIndex, TopicPartition};
 
 use super::STATES;
 use crate::duration::duration;
-use crate::moment::Moment;
+use crate::moment::{self, Moment};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum GroupCommand {
@@ -94,7 +94,7 @@ pub(crate) struct ResetTo {
     to_offset: Option<i64>,
     /// The first record at or after this time, as in 2026-12-01T10:00:00Z, -1h, or milliseconds
     /// since 1970.
-    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = moment::checked)]
     to_timestamp: Option<Moment>,
     /// The first record that is not older than this, as in `1h30m` or `P7D`.
     #[arg(long, value_name = "DURATION", value_parser = duration)]

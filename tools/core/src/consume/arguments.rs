@@ -6,7 +6,8 @@ use clap::Args;
 use regex::Regex;
 
 use super::template::Template;
-use crate::moment::Moment;
+use crate::args::UsageError;
+use crate::moment::{self, Moment};
 
 const TOKENS: &str = "\
 A template has the words of kcat's -f:
@@ -25,18 +26,14 @@ pub struct ConsumeArguments {
     /// A topic, in kcat's syntax. May be repeated.
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     more_topics: Vec<TopicArgument>,
-    /// Where to begin: `beginning`, `end`, an offset, -N for the last N of each partition, or @ and
-    /// a time, as in @2026-12-01T10:00:00Z, @-1h, or @ and milliseconds since 1970.
-    #[arg(
-        short = 'o',
-        long,
-        default_value = "beginning",
-        value_name = "PLACE",
-        allow_hyphen_values = true
-    )]
-    from: StartPosition,
+    /// Where to begin: `beginning` (the default), `end`, an offset, -N for the last N of each partition, or @ and
+    /// a time, as in @2026-12-01T10:00:00Z, @-1h, or @ and milliseconds since 1970. As in kcat,
+    /// another -o with e@ and a time stops each partition before its first record of that time or
+    /// later.
+    #[arg(short = 'o', long, value_name = "PLACE", allow_hyphen_values = true)]
+    from: Vec<Place>,
     /// Start with the last COUNT records of each partition.
-    #[arg(long, value_name = "COUNT", conflicts_with = "from")]
+    #[arg(long, value_name = "COUNT")]
     last: Option<u32>,
     /// Only this partition. May be repeated [default: all].
     #[arg(short, long, value_name = "PARTITION", value_parser = clap::value_parser!(i32).range(0..))]
@@ -89,10 +86,21 @@ impl ConsumeArguments {
         }
     }
 
-    /// Where to begin.
-    pub(super) fn start(&self) -> StartPosition {
-        self.last
-            .map_or(self.from, |count| StartPosition::Last(count.into()))
+    /// Where to begin, and the time at which to stop.
+    pub(super) fn span(&self) -> Result<(StartPosition, Option<Moment>), UsageError> {
+        let mut start = self.last.map(|count| StartPosition::Last(count.into()));
+        let mut stop = None;
+        for place in &self.from {
+            let is_repeated = match *place {
+                Place::Start(it) => start.replace(it).is_some(),
+                Place::Stop(it) => stop.replace(it).is_some(),
+            };
+            if is_repeated {
+                let message = "give at most one start, with -o or --last, and one -o e@TIME";
+                return Err(UsageError(message.to_owned()));
+            }
+        }
+        Ok((start.unwrap_or(StartPosition::Beginning), stop))
     }
 }
 
@@ -114,6 +122,24 @@ impl FromStr for TopicArgument {
         let pattern = Regex::new(text);
         let pattern = pattern.map_err(|error| format!("it is no regular expression: {error}"))?;
         Ok(Self::Pattern(pattern))
+    }
+}
+
+/// A value of `-o`.
+#[derive(Clone, Copy, Debug)]
+enum Place {
+    Start(StartPosition),
+    Stop(Moment),
+}
+
+impl FromStr for Place {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.strip_prefix("e@") {
+            Some(time) => moment::with_warning(time).map(Self::Stop),
+            None => text.parse().map(Self::Start),
+        }
     }
 }
 
@@ -140,13 +166,13 @@ impl FromStr for StartPosition {
         // kcat writes s@ where a time is the start.
         let time = text.strip_prefix("s@").or_else(|| text.strip_prefix('@'));
         if let Some(time) = time {
-            return time.parse().map(Self::Time);
+            return moment::with_warning(time).map(Self::Time);
         }
         match text.parse::<i64>() {
             Ok(offset @ 0..) => Ok(Self::Offset(offset)),
             Ok(count @ -0xffff_ffff..) => Ok(Self::Last(-count)),
             _ => Err("expected `beginning`, `end`, an offset, -N for the last N of each partition, or @ and a time, \
-                      as in @2026-12-01T10:00:00Z or @-1h"
+                      as in @2026-12-01T10:00:00Z or @-1h; e@ and a time says where to stop"
                 .to_owned()),
         }
     }
@@ -195,7 +221,7 @@ mod tests {
         let kcat = kcat.unwrap();
         assert_eq!(names(&kcat), ["orders"]);
         assert_eq!(kcat.partition, [2]);
-        assert_eq!(kcat.start(), StartPosition::Last(10));
+        assert_eq!(kcat.span().unwrap(), (StartPosition::Last(10), None));
         assert_eq!((kcat.max_messages, kcat.exit_at_end), (Some(5), true));
         assert!(kcat.quiet);
         assert_eq!(kcat.template, Some("%s\n".parse().unwrap()));
@@ -212,11 +238,9 @@ mod tests {
 
     #[test]
     fn the_last_records_are_a_start_of_their_own() {
-        assert_eq!(arguments(&["t"]).unwrap().start(), StartPosition::Beginning);
-        assert_eq!(
-            arguments(&["t", "--last", "3"]).unwrap().start(),
-            StartPosition::Last(3)
-        );
-        assert!(arguments(&["t", "--last", "3", "--from", "end"]).is_none());
+        let start = |words| arguments(words).unwrap().span().ok().map(|it| it.0);
+        assert_eq!(start(&["t"]), Some(StartPosition::Beginning));
+        assert_eq!(start(&["t", "--last", "3"]), Some(StartPosition::Last(3)));
+        assert_eq!(start(&["t", "--last", "3", "--from", "end"]), None);
     }
 }

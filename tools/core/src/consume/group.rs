@@ -10,11 +10,13 @@ use corelog_client::{
 };
 
 use super::arguments::{ConsumeArguments, StartPosition};
+use super::ends::Ends;
 use super::printer::Printer;
 use super::selection::{Selection, Subscription};
 use super::{POLL, admin, export, partition_of};
 use crate::args::{Format, Global, UsageError};
 use crate::interrupt::Interrupt;
+use crate::moment::Moment;
 use crate::output;
 
 pub(super) async fn consume(
@@ -24,7 +26,8 @@ pub(super) async fn consume(
     printer: &mut Printer,
     interrupt: &mut Interrupt,
 ) -> anyhow::Result<ExitCode> {
-    let reset = match arguments.start() {
+    let (start, stop) = arguments.span()?;
+    let reset = match start {
         StartPosition::Beginning => "earliest",
         StartPosition::End => "latest",
         StartPosition::Offset(_) | StartPosition::Last(_) | StartPosition::Time(_) => {
@@ -56,7 +59,7 @@ pub(super) async fn consume(
     let is_export = global.format == Format::Json;
     let is_committed = config.get("isolation.level") == Some("read_committed");
     let opened = tokio::select! {
-        opened = open(arguments, &config, is_export && is_committed) => opened?,
+        opened = open(arguments, stop, &config, is_export && is_committed) => opened?,
         () = interrupt.came() => return Ok(ExitCode::SUCCESS),
     };
     let (mut consumer, ends) = opened;
@@ -91,12 +94,13 @@ pub(super) async fn consume(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns a subscribed consumer and, with `--exit-at-end`, the end offsets.
+/// Returns a subscribed consumer and where it is to end.
 async fn open(
     arguments: &ConsumeArguments,
+    stop: Option<Moment>,
     config: &ClientConfig,
     is_committed_export: bool,
-) -> anyhow::Result<(GroupConsumer, Option<HashMap<TopicPartition, Offset>>)> {
+) -> anyhow::Result<(GroupConsumer, Option<Ends>)> {
     // The admin client reports a missing topic, whereas the group would wait for it.
     let admin = admin(config).await?;
     let selection = Selection::new(arguments);
@@ -104,7 +108,7 @@ async fn open(
     if is_committed_export && arguments.exit_at_end {
         export::warn_of_open_transactions(&admin, &partitions).await;
     }
-    let ends = match arguments.exit_at_end {
+    let listed = match arguments.exit_at_end {
         true => Some(ends(&partitions, config).await?),
         false => None,
     };
@@ -113,7 +117,7 @@ async fn open(
         Subscription::Topics(topics) => consumer.subscribe(topics.iter().copied())?,
         Subscription::Pattern(pattern) => consumer.subscribe_pattern(pattern)?,
     }
-    Ok((consumer, ends))
+    Ok((consumer, Ends::new(&partitions, listed, stop)))
 }
 
 /// The partitions' end offsets at the member's isolation level.
@@ -136,7 +140,7 @@ async fn ends(
 struct GroupReader<'a> {
     /// How many lines may still be printed.
     left: u64,
-    ends: Option<HashMap<TopicPartition, Offset>>,
+    ends: Option<Ends>,
     /// Partitions that were short of their end offsets when the whole assignment was last checked.
     unread: Vec<TopicPartition>,
     printer: &'a mut Printer,
@@ -157,7 +161,7 @@ impl GroupReader<'_> {
         while self.left > 0 && !self.printer.has_timed_out() && !self.is_at_end(consumer) {
             for record in self.poll(consumer).await? {
                 let partition = partition_of(&record);
-                if self.left == 0 || self.is_beyond(&partition, record.offset) {
+                if self.left == 0 || self.ends.as_mut().is_some_and(|it| it.excludes(&record)) {
                     self.unwanted.entry(partition).or_insert(record.offset);
                     continue;
                 }
@@ -208,22 +212,15 @@ impl GroupReader<'_> {
         }
     }
 
-    fn is_beyond(&self, partition: &TopicPartition, offset: Offset) -> bool {
-        let end = self.ends.as_ref().and_then(|ends| ends.get(partition));
-        end.is_some_and(|end| offset >= *end)
-    }
-
     /// Checks the whole assignment, which may have grown, only once `unread` is exhausted.
     fn is_at_end(&mut self, consumer: &GroupConsumer) -> bool {
         let Some(ends) = &self.ends else {
             return false;
         };
         let is_unread = |partition: &TopicPartition| {
-            match (consumer.position(partition), ends.get(partition)) {
-                (Ok(position), Some(end)) => position.is_none_or(|position| position < *end),
-                // Revoked, or created after the end offsets were listed.
-                _ => false,
-            }
+            // A revoked partition has no position.
+            let position = consumer.position(partition);
+            position.is_ok_and(|it| ends.is_unread(partition, it))
         };
         while let Some(partition) = self.unread.last() {
             if is_unread(partition) {

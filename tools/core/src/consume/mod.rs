@@ -1,6 +1,7 @@
 //! `corelog consume`: prints the records of topics.
 
 pub mod arguments;
+mod ends;
 mod export;
 mod group;
 mod message_formatter;
@@ -21,6 +22,7 @@ use futures_util::future::LocalBoxFuture;
 use crate::args::{Format, Global};
 use crate::interrupt::Interrupt;
 use arguments::{ConsumeArguments, StartPosition};
+use ends::Ends;
 pub use message_formatter::{MessageField, MessageFormatter};
 pub use printer::Printer;
 use selection::Selection;
@@ -68,6 +70,7 @@ async fn consume(
     global: &Global,
     printer: &mut Printer,
 ) -> anyhow::Result<ExitCode> {
+    let (start, stop) = arguments.span()?;
     let config = global.config(&[
         ("auto.offset.reset", "none".to_owned()),
         ("isolation.level", arguments.isolation_level.clone()),
@@ -80,13 +83,13 @@ async fn consume(
     let partitions = selection.partitions(&arguments.partition, &admin).await?;
     let mut consumer = Consumer::new(&config).await?;
     consumer.assign(&partitions).await?;
-    for (partition, start) in starts(&consumer, &partitions, arguments.start()).await? {
+    for (partition, start) in starts(&consumer, &partitions, start).await? {
         consumer.seek(&partition, start).await?;
     }
     let is_export = global.format == Format::Json;
     let is_committed = config.get("isolation.level") == Some("read_committed");
     let mut warns_of_uncommitted = is_export && !is_committed;
-    let ends = if arguments.exit_at_end {
+    let listed = if arguments.exit_at_end {
         if is_export && is_committed {
             export::warn_of_open_transactions(&admin, &partitions).await;
         }
@@ -95,8 +98,10 @@ async fn consume(
         None
     };
     let mut left = arguments.max_messages.unwrap_or(u64::MAX);
-    let mut unread = ends.clone().map(Vec::from_iter);
-    while left > 0 && !printer.has_timed_out() && !is_at_end(&consumer, unread.as_mut())? {
+    let mut ends = Ends::new(&partitions, listed, stop);
+    let mut unread = partitions;
+    while left > 0 && !printer.has_timed_out() && !is_at_end(&consumer, ends.as_ref(), &mut unread)?
+    {
         for batch in consumer.poll_batches(POLL, BATCHES_PER_POLL).await? {
             if left == 0 {
                 break;
@@ -110,12 +115,9 @@ async fn consume(
                 printer.flush().await?;
             }
             for record in records? {
-                let beyond = ends
-                    .as_ref()
-                    .and_then(|ends| ends.get(&partition_of(&record)))
-                    .is_some_and(|end| record.offset >= *end);
-                if left == 0 || beyond {
-                    continue;
+                if left == 0 || ends.as_mut().is_some_and(|it| it.excludes(&record)) {
+                    consumer.pause(&partition_of(&record))?;
+                    break;
                 }
                 printer.print(&record)?;
                 left -= 1;
@@ -176,14 +178,14 @@ async fn starts(
 /// checked after every poll.
 fn is_at_end(
     consumer: &Consumer,
-    unread: Option<&mut Vec<(TopicPartition, Offset)>>,
+    ends: Option<&Ends>,
+    unread: &mut Vec<TopicPartition>,
 ) -> anyhow::Result<bool> {
-    let Some(unread) = unread else {
+    let Some(ends) = ends else {
         return Ok(false);
     };
-    while let Some((partition, end)) = unread.last() {
-        let position = consumer.position(partition)?;
-        if position.is_none_or(|position| position < *end) {
+    while let Some(partition) = unread.last() {
+        if ends.is_unread(partition, consumer.position(partition)?) {
             return Ok(false);
         }
         unread.pop();

@@ -24,6 +24,7 @@ use crate::interrupt::Interrupt;
 use crate::json_record::InputRecord;
 use crate::json_text::without_byte_order_mark;
 use crate::lines::{LineChunk, read_stdin};
+use crate::moment::wrong_unit;
 use crate::output;
 use arguments::{HeaderArgument, ProduceArguments};
 pub use message_reader::MessageReader;
@@ -171,8 +172,15 @@ async fn send(
         }
         record.key = given.key.as_deref();
         record.value = given.value.as_deref();
-        if let Some(timestamp @ 1_000_000_000..10_000_000_000) = given.timestamp {
-            warn_of_seconds(line, timestamp);
+        static WARNING: Once = Once::new();
+        if !WARNING.is_completed()
+            && let Some(mistake) = given.timestamp.and_then(wrong_unit)
+        {
+            WARNING.call_once(|| {
+                output::print_stderr(format_args!(
+                    "corelog: warning: line {line}: {mistake}. Retention goes by this time"
+                ));
+            });
         }
         record.timestamp = given.timestamp.map(Timestamp::new);
         headers.extend(given.headers.iter().map(|(key, value)| Header {
@@ -204,16 +212,6 @@ async fn send(
         .send(record.headers(&headers))
         .await
         .with_context(|| format!("line {line} was not sent"))
-}
-
-fn warn_of_seconds(line: u64, timestamp: i64) {
-    static WARNING: Once = Once::new();
-    WARNING.call_once(|| {
-        output::print_stderr(format_args!(
-            "corelog: warning: timestamps are milliseconds, so {timestamp} in line {line} is in 1970, and retention \
-             may delete the record at once; multiply seconds by 1000"
-        ));
-    });
 }
 
 fn split_key<'a>(line: &'a [u8], separator: &[u8]) -> Option<(&'a [u8], &'a [u8])> {

@@ -11,7 +11,7 @@ use super::{ApiError, Reply, Shared, exact, reply};
 use crate::group::arguments::{ResetScope, Scope, Target};
 use crate::group::offsets::GroupOffsets;
 use crate::group::reset::{Reset, plan};
-use crate::moment::Moment;
+use crate::moment::{self, Moment};
 
 #[derive(Deserialize)]
 pub(super) struct ResetQuery {
@@ -57,15 +57,16 @@ pub(super) async fn preview(
 
 /// The target, and the option that selects it.
 fn target(to: &str) -> Result<(Target, String), ApiError> {
-    match (to, to.parse::<Moment>()) {
+    match (to, moment::checked(to)) {
         ("earliest", _) => Ok((Target::Earliest, "--to-earliest".to_owned())),
         ("latest", _) => Ok((Target::Latest, "--to-latest".to_owned())),
         (_, Ok(Moment(millis))) => {
             let millis = millis.max(0);
-            Ok((
-                Target::Timestamp(millis),
-                format!("--to-timestamp {millis}"),
-            ))
+            // The command would take a date early in 1970, as a number, for seconds.
+            let time = moment::wrong_unit(millis)
+                .and(moment::readable(corelog_client::Timestamp::new(millis)))
+                .unwrap_or_else(|| millis.to_string());
+            Ok((Target::Timestamp(millis), format!("--to-timestamp {time}")))
         }
         (_, Err(expected)) => Err(ApiError::bad_request(format!(
             "to={to}: {expected}; or earliest, or latest"

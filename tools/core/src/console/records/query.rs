@@ -6,7 +6,7 @@ use corelog_client::{IsolationLevel, PartitionIndex};
 
 use super::cursor::{Cursor, Direction, Position};
 use super::filter::Filter;
-use crate::moment::Moment;
+use crate::moment::{self, Moment};
 
 const DEFAULT_LIMIT: usize = 100;
 const MAX_LIMIT: usize = 1000;
@@ -56,7 +56,11 @@ impl RecordsQuery {
         match name {
             "from" => {
                 let expected = "newest, oldest, an offset, or a time such as 2026-12-01T14:00Z";
-                self.from = Some(position(value).ok_or(expected)?);
+                let position = position(value).ok_or(expected)?;
+                if let Position::Time(_) = position {
+                    moment::checked(value).map_err(|mistake| format!("a time: {mistake}"))?;
+                }
+                self.from = Some(position);
             }
             "direction" => {
                 self.direction = Some(Direction::parse(value).ok_or("forward or backward")?)
