@@ -92,6 +92,7 @@ def compare(binaries: Path, jars: Path, directory: Path) -> list[bool]:
         closed.bind(("127.0.0.1", 0))
         variables = {
             "B": f"--bootstrap-server {cluster.description['kafka']}",
+            "ADDRESS": cluster.description["kafka"],
             "DOWN": f"--bootstrap-server 127.0.0.1:{closed.getsockname()[1]}",
             "DIR": str(directory),
         }

@@ -42,7 +42,7 @@ def only_exit_code(_: str) -> str:
 class Case:
     """In `line`, `@` stands for a letter that gives each side its own topics and groups.
 
-    `$B` is --bootstrap-server with the broker, `$DOWN` the same with a closed port, and `$DIR` holds FILES.
+    `$B` is --bootstrap-server with the broker's `$ADDRESS`, `$DOWN` the same with a closed port, and `$DIR` holds FILES.
     """
 
     line: str
@@ -83,6 +83,23 @@ CASES = [
     Case("kafka-broker-api-versions"),
     Case("kafka-cluster cluster-id $DOWN --command-config $DIR/short"),
     Case("kafka-cluster", ends_jvm=True),
+    # argparse4j takes abbreviations and the last of repeated flags, but no long flag with one dash.
+    Case("kafka-cluster cluster --bootstrap-s=$ADDRESS --command $DIR/earliest"),
+    Case("kafka-cluster cluster-id $DOWN -b$ADDRESS"),
+    Case("kafka-cluster cluster-id -bootstrap-server $ADDRESS", ends_jvm=True),
+    Case("kafka-storage random", any_id),
+    Case("kafka-storage form --ignore -gg --cluster=4L6g3nShT-eMCtK--X86sw --conf $DIR/server", only_exit_code),
+    # jopt-simple takes one dash, but no abbreviations.
+    Case("kafka-broker-api-versions -bootstrap-server $ADDRESS", supported_apis),
+    Case("kafka-topics -bootstrap-server=$ADDRESS -list -topic shared -command-config $DIR/earliest"),
+    Case(f"{TOPICS} --list --list -exclude-internal=false"),
+    Case(f"{TOPICS} --list --topic --describe"),
+    Case(f"{TOPICS} --list --topic shared -- --describe"),
+    Case(f"{TOPICS} --list --topic shared -topic other", only_exit_code),
+    Case(f"{TOPICS} -lis"),
+    Case(f"{TOPICS} ---list"),
+    Case(f"{TOPICS} --list --topic"),
+    Case("kafka-topics -version", only_exit_code),
     Case("kafka-storage random-uuid", any_id),
     Case("kafka-storage format -g -t 4L6g3nShT-eMCtK--X86sw -c $DIR/server", only_exit_code),
     Case("kafka-storage format -c $DIR/server", ends_jvm=True),
@@ -124,6 +141,8 @@ CASES = [
     Case(f"{PRODUCE} @b.c {KEYED}", stdin="f:6\nno key\ng:7\n"),
     Case(f"{PRODUCE} @new --property parse.key=true --property ignore.error=true", stdin="no key\n"),
     Case(f"{PRODUCE} @new --producer-property acks=1", stdin="more\n"),
+    Case("kafka-console-producer $B -topic @one -compression-codec -sync -request-required-acks -1", stdin="-\n"),
+    Case("kafka-console-consumer $B -topic=@one -from-beginning=true -max-messages 1 -property=print.key=true"),
     Case("kafka-console-producer $B"),
     Case(f"{CONSUME} @a --from-beginning --max-messages 5"),
     Case(f"{CONSUME} @a --timeout-ms 500"),
@@ -136,6 +155,7 @@ CASES = [
     Case(f"{CONSUME} @a --command-property auto.offset.reset=earliest --max-messages 4 {AS_TEXT}"),
     Case("kafka-console-consumer $DOWN --topic shared --timeout-ms 500 --max-messages -1"),
     Case(f"{CONSUME} @a --offset 1"),
+    Case(f"{CONSUME} @a --partition 0 --offset -2"),
     Case(f"{CONSUME} @a --from-beginning --command-property auto.offset.reset=latest"),
     Case("kafka-console-consumer $B --include @n.* --from-beginning --max-messages 2"),
     Case("kafka-console-consumer $B --include missing --timeout-ms 500"),
@@ -144,6 +164,8 @@ CASES = [
     Case(f"{GROUPS} --list", any_order),
     Case(f"{GROUPS} --list --state", any_order),
     Case(f"{GROUPS} --list --state stable"),
+    Case(f"{GROUPS} -list -state stable"),
+    Case(f"{GROUPS} -describe -state -group live"),
     Case(f"{GROUPS} --describe --group @g"),
     Case(f"{GROUPS} --describe --group @g --members"),
     Case(f"{GROUPS} --describe --group live"),
@@ -157,6 +179,7 @@ CASES = [
     Case(f"{RESET} --all-topics --to-latest --dry-run"),
     Case(f"{RESET} --topic @a --to-offset 99"),
     Case(f"{RESET} --topic @a --to-datetime 2020-01-01T00:00:00.000"),
+    Case(f"{RESET} --topic @a --to-datetime 1796119200 --execute", any_cause),
     Case(f"{RESET} --topic @a --by-duration PT1H"),
     Case(f"{RESET} --topic @b.c:0,2 --to-current", any_order),
     Case(f"{RESET} --topic @a --shift-by -2 --execute"),

@@ -42,7 +42,11 @@ fn the_scripts_work_through_a_kafka_listener_with_tls_and_a_login() {
     assert_eq!(run(&format!("{create} --if-not-exists")), "");
     assert_eq!(run("kafka-topics --list --exclude-internal"), "orders");
 
-    let mut producer = start("kafka-console-producer --topic orders --property parse.key=true");
+    assert_eq!(run("kafka-topics -list --list=true -topic=ord.*"), "orders");
+    assert_eq!(run("kafka-topics --list --topic -orders"), "");
+    assert!(run("kafka-cluster cluster --bootstrap-s overridden:1").starts_with("Cluster ID: "));
+
+    let mut producer = start("kafka-console-producer -topic orders -property parse.key=true");
     producer.feed(b"a\t1\nb\t2\nno key\n");
     assert!(producer.fail().1.contains("line number 3"));
     let consume =
@@ -51,6 +55,9 @@ fn the_scripts_work_through_a_kafka_listener_with_tls_and_a_login() {
     assert_eq!(run(&format!("{consume} --property print.key=true")), "b\t2");
     assert_eq!(run(&format!("{consume} --timeout-ms 100")), "");
 
+    let in_seconds =
+        "kafka-consumer-groups --group g --reset-offsets --all-topics --to-datetime 1796119200";
+    assert!(run(in_seconds).contains("is in 1970"));
     run("kafka-consumer-groups --group g --reset-offsets --all-topics --to-earliest --execute");
     let described = run("kafka-consumer-groups --group g --describe");
     let cells = Vec::from_iter(described.split_whitespace()).join(" ");
@@ -100,6 +107,7 @@ fn the_scripts_need_not_resolve_the_host_that_is_advertised_to_other_brokers() {
 fn any_other_flag_is_refused_with_the_command_for_its_job() {
     for (line, command) in [
         ("kafka-topics --replica-assignment 1", "topic reassign"),
+        ("kafka-topics -replica-assignment 1", "topic reassign"),
         ("kafka-cluster unregister", "broker remove"),
         ("kafka-storage format --add-scram x", "user create"),
         (

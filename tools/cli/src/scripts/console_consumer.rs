@@ -175,6 +175,9 @@ impl ConsoleConsumer {
 
     /// The same request as arguments of `corelog consume`.
     fn arguments(&self, config: &ClientConfig) -> anyhow::Result<ConsumeArguments> {
+        if self.offset.as_ref().is_some_and(|it| it.starts_with('-')) {
+            bail!("--offset takes `earliest`, `latest` or a number from 0");
+        }
         let pattern = self.include.as_deref().map(whole_match).transpose()?;
         let start = if self.from_beginning {
             "earliest"

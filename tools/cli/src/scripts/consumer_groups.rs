@@ -1,9 +1,11 @@
 //! `kafka-consumer-groups`, by way of `corelog group`.
 
+use std::fmt::Display;
 use std::io;
 use std::process::ExitCode;
 
 use anyhow::{Context, anyhow, bail};
+use clap::error::ContextKind;
 use clap::{ArgGroup, Parser};
 use corelog_client::{Admin, ClientConfig, GroupDescription, GroupState};
 
@@ -14,6 +16,7 @@ use crate::group::describe::{dash, progress_of};
 use crate::group::offsets::GroupOffsets;
 use crate::group::{self, reset};
 use crate::groups::is_unknown;
+use crate::moment::{self, Moment};
 use crate::output;
 
 /// List, describe or delete consumer groups, or reset their offsets.
@@ -77,13 +80,26 @@ impl Script for ConsumerGroups {
     async fn run(self) -> anyhow::Result<ExitCode> {
         let config = self.bootstrap.config(&[API_TIMEOUT], &[])?;
         if let Err(error) = self.carry_out(config).await {
-            let cause = output::chain(&error);
-            print_error(&format!(
-                "Executing consumer group command failed due to {cause}"
-            ))?;
+            print_failure(&output::chain(&error))?;
         }
         Ok(ExitCode::SUCCESS)
     }
+}
+
+/// Kafka's script reports a failure on stdout, and exits with 0.
+pub(super) fn print_failure(cause: &dyn Display) -> io::Result<()> {
+    print_error(&format!(
+        "Executing consumer group command failed due to {cause}"
+    ))
+}
+
+/// Why `--to-datetime` was refused, if that is for its unit. Kafka takes no number there, and
+/// counts that as a failure and not as a wrong command line.
+pub(super) fn wrong_unit(error: &clap::Error) -> Option<String> {
+    let flag = error.get(ContextKind::InvalidArg)?.to_string();
+    let time = error.get(ContextKind::InvalidValue)?.to_string();
+    let is_time = flag.starts_with("--to-datetime") && time.parse::<Moment>().is_ok();
+    moment::checked(&time).err().filter(|_| is_time)
 }
 
 impl ConsumerGroups {

@@ -11,6 +11,7 @@ mod console_producer;
 mod consumer_groups;
 mod properties;
 mod session;
+mod spelling;
 mod storage;
 mod topics;
 
@@ -59,17 +60,28 @@ pub(crate) fn run_by_name(version: &'static str) -> Option<ExitCode> {
 
 fn run<S: Script>(version: &'static str) -> anyhow::Result<ExitCode> {
     const STRAY: &str = "stray";
-    // Kafka's parser passes over words that belong to no flag.
     let mut command = S::command().name("corelog").version(version);
-    if !command.has_subcommands() {
+    let words = if command.has_subcommands() {
+        // These scripts use argparse, which takes abbreviations, and the last of repeated flags.
+        command = command
+            .infer_subcommands(true)
+            .infer_long_args(true)
+            .args_override_self(true);
+        std::env::args_os().collect()
+    } else {
+        // jopt-simple passes over words that belong to no flag.
         command = command.arg(
             Arg::new(STRAY)
                 .num_args(1..)
                 .action(clap::ArgAction::Append)
                 .hide(true),
         );
-    }
-    let matches = match command.try_get_matches() {
+        // Building adds --help, but would fix the usage line before the script's name is known.
+        let mut built = command.clone();
+        built.build();
+        spelling::for_clap(&built, std::env::args_os())
+    };
+    let matches = match command.try_get_matches_from(words) {
         Ok(matches) => matches,
         Err(error) => return refuse::<S>(&error),
     };
@@ -94,6 +106,10 @@ fn run<S: Script>(version: &'static str) -> anyhow::Result<ExitCode> {
 
 /// Unlike `corelog`, Kafka's scripts exit with 1 for a wrong command line.
 fn refuse<S: Script>(error: &clap::Error) -> anyhow::Result<ExitCode> {
+    if let Some(mistake) = consumer_groups::wrong_unit(error) {
+        consumer_groups::print_failure(&mistake)?;
+        return Ok(ExitCode::SUCCESS);
+    }
     let unknown = match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => error.exit(),
         ErrorKind::UnknownArgument => error.get(ContextKind::InvalidArg),
