@@ -78,6 +78,7 @@ fn topics_that_cannot_be_are_rejected_one_by_one() {
     for (asked, expected) in [
         (topic("orders", 3), ErrorCode::None),
         (topic("orders", 3), ErrorCode::TopicAlreadyExists),
+        (topic("__cluster_metadata", 1), ErrorCode::InvalidRequest),
         (topic("none", 0), ErrorCode::InvalidPartitions),
         (topic("a/b", 1), ErrorCode::InvalidTopicException),
         (
@@ -270,6 +271,37 @@ fn what_brokers_groups_and_loggers_go_by_changes_while_they_run() {
         client = KafkaClient::connect(broker.kafka());
     }
     assert!(broker.stop().success());
+}
+
+/// Cruise Control reads the settings until a removed throttle is gone.
+#[test]
+fn a_throttle_is_described_only_while_it_is_set() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
+    let mut client = KafkaClient::connect(broker.kafka());
+    let rates = [
+        "leader.replication.throttled.rate",
+        "follower.replication.throttled.rate",
+        "replica.alter.log.dirs.io.max.bytes.per.second",
+    ];
+    let request = DescribeConfigsRequest {
+        resources: vec![DescribeConfigsResource {
+            resource_type: BROKER,
+            resource_name: "1",
+            configuration_keys: Some(rates.to_vec()),
+        }],
+        ..Default::default()
+    };
+    for owner in ["1", ""] {
+        for (operation, value, count) in [(0, Some("5000000"), 3), (1, None, 0)] {
+            let changes = rates.map(|name| (name, operation, value));
+            assert_eq!(alter(&mut client, BROKER, owner, &changes), ErrorCode::None);
+            let body = client.ask(KafkaApi::DescribeConfigs, 4, &request);
+            let response = DescribeConfigsResponse::decode(&body, 4).unwrap();
+            let values = Vec::from_iter(response.results[0].configs.iter().map(|it| it.value));
+            assert_eq!(values, vec![value; count]);
+        }
+    }
 }
 
 /// Up to Kafka 3.9, `kafka-configs.sh` writes all of them back with every change.

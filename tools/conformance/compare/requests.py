@@ -323,6 +323,19 @@ def unusual(ask):
     repeated = topic("repeated", retention__ms="1000")
     repeated["Configs"].append({"Name": "retention.ms", "Value": "2000"})
     ask.step("CreateTopics", "repeated", {"Topics": [repeated, topic("__consumer_offsets")], "timeoutMs": 10_000})
+    reserved = {"Name": "__cluster_metadata"}
+    ask.step("CreateTopics", "reserved", {"Topics": [topic(reserved["Name"])], "timeoutMs": 10_000})
+    ask.step("Metadata", "reserved", {"Topics": [reserved], "AllowAutoTopicCreation": False})
+    ask.step("Metadata", "reserved-created", {"Topics": [reserved], "AllowAutoTopicCreation": True})
+    rates = ["leader.replication.throttled.rate", "follower.replication.throttled.rate",
+             "replica.alter.log.dirs.io.max.bytes.per.second"]
+    throttles = {"Resources": [{"ResourceType": 4, "ResourceName": "1", "ConfigurationKeys": rates}]}
+    for name, operation, value in [("throttled", 0, "5000000"), ("unthrottled", 1, None)]:
+        ask.step("IncrementalAlterConfigs", name, {"Resources": [{"ResourceType": 4, "ResourceName": "1", "Configs": [
+            {"Name": rate, "ConfigOperation": operation, "Value": value} for rate in rates]}]})
+        ask.until("DescribeConfigs", throttles,
+                  lambda answer: sum(it["ConfigSource"] == 2 for it in answer["Results"][0]["Configs"]) == (3 if value else 0))
+        ask.step("DescribeConfigs", name, throttles)
     ask.step("DescribeConfigs", "many", {"Resources": [
         {"ResourceType": 2, "ResourceName": name, "ConfigurationKeys": []} for name in [*map(str, range(2100)), "two-7"]]})
     for name, key, operation, value in [("orders", "message.format.version", 1, None),

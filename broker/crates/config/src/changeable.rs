@@ -99,6 +99,12 @@ const THROTTLES: [(&str, &[&str]); 3] = [
         &["Has no effect: a broker has one log directory."],
     ),
 ];
+
+/// Whether `name` is one of the rates that Kafka's tools set during a reassignment.
+pub fn is_throttle(name: &str) -> bool {
+    THROTTLES.iter().any(|(throttle, _)| *throttle == name)
+}
+
 /// Kerberos settings. Accepted for compatibility, and ignored.
 const KERBEROS: [&str; 1] = ["sasl.kerberos.min.time.before.relogin"];
 

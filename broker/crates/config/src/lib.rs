@@ -60,7 +60,7 @@ pub use changeable::{
     AUTO_BALANCE, CLEANER_BACKOFF, ClientMetricsConfig, FOLLOWER_THROTTLE, GroupConfig,
     LEADER_REBALANCE, LEADER_REBALANCE_INTERVAL, LEADER_THROTTLE, OUTLIER_DETECTION,
     OUTLIER_LATENCY_MIN, PAUSED_UNTIL, SettingError, Settings, is_automation_setting,
-    is_balance_setting,
+    is_balance_setting, is_throttle,
 };
 pub use chosen::Chosen;
 pub use cluster_nodes::{ClusterNodes, ClusterNodesError};
@@ -70,7 +70,7 @@ pub use cores::{Cores, CoresError};
 pub use description::{ConfigDescription, ValueSource, ValueType};
 pub use endpoints::Endpoints;
 pub use import_security::ImportSecurity;
-pub use internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+pub use internal_topics::{METADATA_TOPIC, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 pub use io_engine::IoEngineChoice;
 pub use layers::{ConfigError, ConfigLayers, Origin};
 pub use listen_address::ListenAddress;

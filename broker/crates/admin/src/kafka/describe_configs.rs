@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use corelog_config::{ClientMetricsConfig, ConfigDescription, ValueSource};
+use corelog_config::{ClientMetricsConfig, ConfigDescription, ValueSource, is_throttle};
 use corelog_listener::CloseReason;
 use corelog_listener::kafka::{RequestContext, Response};
 use corelog_metadata::SettingsOwner;
@@ -141,6 +141,8 @@ fn describe(
         }
         Resource::Broker(_) => {
             let mut settings = settings::of_broker(context, &image, asked);
+            // As in Kafka: Cruise Control waits until a removed throttle is no longer described.
+            settings.retain(|it| it.source != ValueSource::Default || !is_throttle(it.name));
             broker_names::fit_factors(&image, &mut settings);
             broker_names::resolve_min_isr(&image, &mut settings);
             // Tools write back whatever is shown as dynamic, and derived configs cannot be set.
@@ -222,7 +224,10 @@ fn result(
             true => synonyms(setting, resource_type).collect(),
             false => Vec::new(),
         },
-        config_type: settings::value_type(is.value_type()),
+        config_type: match is_sensitive {
+            true => settings::TYPE_PASSWORD,
+            false => settings::value_type(is.value_type()),
+        },
         documentation: setting.documentation.as_deref(),
     }
 }

@@ -1,5 +1,6 @@
 //! DescribeQuorum (KIP-595, KIP-853). Its offsets count the entries of the metadata log.
 
+use corelog_config::METADATA_TOPIC;
 use corelog_listener::kafka::{NodeMap, RequestContext, Response};
 use corelog_listener::{CloseReason, duplicates};
 use corelog_metadata::cluster::{ClusterView, ControllerError, MemberView};
@@ -11,9 +12,6 @@ use corelog_protocol::{ErrorCode, TopicId};
 use corelog_runtime::unix_millis;
 
 use crate::operations::cluster;
-
-/// Kafka's name for the log of the metadata.
-const METADATA_TOPIC: &str = "__cluster_metadata";
 
 pub(super) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let mut request: DescribeQuorumRequest<'_> = context.decode()?;

@@ -147,6 +147,9 @@ pub(super) fn source(resource_type: i8, source: ValueSource) -> i8 {
 /// The `ConfigSource` of levels of logging.
 pub(super) const SOURCE_LOGGERS: i8 = 6;
 
+/// The `ConfigType` of secrets.
+pub(super) const TYPE_PASSWORD: i8 = 9;
+
 /// `ConfigType` of Kafka's `DescribeConfigsResponse`.
 pub(super) fn value_type(value_type: ValueType) -> i8 {
     match value_type {

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use corelog_balance::{NewPartitions, Placer, PlacerInputs};
+use corelog_config::METADATA_TOPIC;
 use corelog_metadata::command::{CreatedTopic, NewTopic, Outcome, TopicError};
 use corelog_metadata::topic_name::{check_name, collision_key, may_collide};
 use corelog_metadata::{MetadataImage, MetadataRecord, OFFSETS_TOPIC, is_internal};
@@ -80,6 +81,13 @@ impl<'a> Creation<'a> {
             return reject(
                 ErrorCode::TopicAlreadyExists,
                 format!("topic `{}` exists", topic.name),
+            );
+        }
+        // Not in `check_name`: a topic that got this name from an earlier version stays usable.
+        if topic.name == METADATA_TOPIC {
+            return reject(
+                ErrorCode::InvalidRequest,
+                format!("`{METADATA_TOPIC}` is Kafka's name for the metadata log: choose another"),
             );
         }
         let existing = self.image.colliding_topic(&topic.name).map(|it| &*it.name);

@@ -180,6 +180,8 @@ async fn create_missing(
     let image = router.image();
     let names = asked.iter().filter_map(|topic| topic.name);
     let names = names.filter(|name| image.topic(name).is_none() && !is_internal(name));
+    // Kafka reports it as unknown, and not with the controller's refusal.
+    let names = names.filter(|name| *name != corelog_config::METADATA_TOPIC);
     // Kafka takes these from the broker, so a dedicated controller's file need not have them.
     let config = &context.server().config;
     let is_own = |name| config.listed_controllers() > 0 && config.is_chosen(name);

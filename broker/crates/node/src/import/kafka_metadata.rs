@@ -15,7 +15,7 @@ use corelog_security::ScramCredential;
 use super::metadata_record::{AclId, KafkaAcl, KafkaEntity, MetadataRecord};
 use super::{join_names, metadata_log};
 
-pub(super) const METADATA: &str = "__cluster_metadata";
+pub(super) const METADATA: &str = corelog_config::METADATA_TOPIC;
 // Of `ConfigResource.Type`.
 const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
