@@ -105,6 +105,19 @@ fn a_group_goes_on_where_its_last_member_ended() {
 }
 
 #[test]
+fn a_description_names_the_member_that_holds_up_a_rebalance() {
+    let shop = Fixture::open();
+    shop.order("0", &["apples"]);
+    let busy = shop.member(1);
+    let described = shop.group_json(&["describe", "billing"]);
+    let id = described[0]["members"][0]["member_id"].as_str().unwrap();
+    busy.signal("STOP");
+    let _new = shop.member(0);
+    let line = format!("{id} has yet to revoke orders-");
+    corelog_harness::until(|| shop.group_says(&["describe", "billing"]).contains(&line));
+}
+
+#[test]
 fn only_what_was_printed_is_committed() {
     let shop = Fixture::open();
     shop.order("0", &["1", "2", "3", "4", "5"]);

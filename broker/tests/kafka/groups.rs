@@ -10,10 +10,11 @@ use corelog_protocol::kafka::messages::offset_fetch::{
 };
 use corelog_protocol::kafka::messages::sync_group::SyncGroupRequestAssignment;
 use corelog_protocol::kafka::messages::{
-    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, FetchRequest, HeartbeatRequest,
-    HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest,
+    ConsumerGroupHeartbeatResponse, FetchRequest, HeartbeatRequest, HeartbeatResponse,
+    JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
     OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
-    SyncGroupRequest, SyncGroupResponse,
+    SyncGroupRequest, SyncGroupResponse, consumer_group_heartbeat,
 };
 use corelog_protocol::kafka::{ConsumerAssignment, KafkaApi, KafkaMessage, TopicPartitionNames};
 use corelog_protocol::native::messages::{
@@ -24,7 +25,7 @@ use tempfile::TempDir;
 
 use super::KafkaClient;
 use super::client::fetch_of;
-use crate::harness::{BrokerProcess, Connect, until};
+use crate::harness::{BrokerProcess, Connect, NewTopicBuilder, until};
 
 pub(super) const GROUP: &str = "billing";
 /// Disables the initial rebalance delay.
@@ -302,6 +303,65 @@ fn a_classic_groups_description_reports_who_has_which_partitions() {
 }
 
 #[test]
+fn a_member_is_described_with_its_partitions_until_it_has_revoked_them() {
+    let dir = TempDir::new().unwrap();
+    let broker = start(&dir);
+    let (mut client, mut native) = (KafkaClient::connect(broker.kafka()), broker.connect());
+    let topic_id = native.create_topic(NewTopicBuilder::new("orders", 4));
+    let mut beat = |member_id, member_epoch: &mut i32, owned: &[i32]| {
+        let owned = (!owned.is_empty()).then(|| consumer_group_heartbeat::TopicPartitions {
+            topic_id,
+            partitions: owned.to_vec(),
+        });
+        let request = ConsumerGroupHeartbeatRequest {
+            group_id: GROUP,
+            member_id,
+            member_epoch: *member_epoch,
+            rebalance_timeout_ms: 600_000,
+            subscribed_topic_names: Some(vec!["orders"]),
+            topic_partitions: Some(Vec::from_iter(owned)),
+            ..Default::default()
+        };
+        let body = client.ask(KafkaApi::ConsumerGroupHeartbeat, 1, &request);
+        let response = ConsumerGroupHeartbeatResponse::decode(&body, 1).unwrap();
+        *member_epoch = response.member_epoch;
+        let topics = response
+            .assignment
+            .into_iter()
+            .flat_map(|it| it.topic_partitions);
+        Vec::from_iter(topics.flat_map(|it| it.partitions))
+    };
+    let mut assert_busy_has = |expected: &[i32]| {
+        let request = ConsumerGroupDescribeRequest {
+            group_ids: vec![GROUP],
+            ..Default::default()
+        };
+        let mut client = KafkaClient::connect(broker.kafka());
+        let body = client.ask(KafkaApi::ConsumerGroupDescribe, 1, &request);
+        let response = ConsumerGroupDescribeResponse::decode(&body, 1).unwrap();
+        let assignment = &response.groups[0].members[0].assignment;
+        assert_eq!(assignment.topic_partitions[0].partitions, expected);
+        let groups = vec![GROUP.to_owned()];
+        let response: DescribeGroupsResponse = native.ask(&DescribeGroupsRequest { groups });
+        let partitions = &response.groups[0].members[0].assigned[0].partitions;
+        assert_eq!(
+            Vec::from_iter(partitions.iter().map(|it| it.get())),
+            expected
+        );
+    };
+    let (all, mut epoch, mut kept) = ([0, 1, 2, 3], 0, Vec::new());
+    until(|| beat("busy", &mut epoch, &[]) == all);
+    beat("new", &mut 0, &[]);
+    until(|| {
+        kept = beat("busy", &mut epoch, &all);
+        kept.len() == 2
+    });
+    assert_busy_has(&all);
+    beat("busy", &mut epoch, &kept);
+    assert_busy_has(&kept);
+}
+
+#[test]
 fn a_static_member_that_comes_back_fences_who_it_was() {
     let dir = TempDir::new().unwrap();
     let broker = start(&dir);
@@ -471,12 +531,12 @@ fn only_the_first_hundred_duplicate_groups_and_partitions_get_a_response() {
         let response = kafka::DescribeGroupsResponse::decode(&body, 5).unwrap();
         assert_eq!(response.groups.len(), answered);
 
-        let request = kafka::ConsumerGroupDescribeRequest {
+        let request = ConsumerGroupDescribeRequest {
             group_ids: vec![GROUP; requested],
             ..Default::default()
         };
         let body = client.ask(KafkaApi::ConsumerGroupDescribe, 0, &request);
-        let response = kafka::ConsumerGroupDescribeResponse::decode(&body, 0).unwrap();
+        let response = ConsumerGroupDescribeResponse::decode(&body, 0).unwrap();
         assert_eq!(response.groups.len(), answered);
 
         let groups = (0..requested).map(|_| OffsetFetchRequestGroup {

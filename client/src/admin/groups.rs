@@ -62,7 +62,8 @@ pub struct GroupMember {
     pub topic_names: Vec<String>,
     /// The subscription regex, which matches additional topics.
     pub topic_pattern: Option<String>,
-    /// The current assignment, sorted. Omits partitions of deleted topics.
+    /// The current assignment, sorted. Includes the partitions that it has yet to revoke, and omits
+    /// those of deleted topics.
     pub assigned: Vec<TopicPartition>,
     /// The target assignment, sorted.
     pub target: Vec<TopicPartition>,

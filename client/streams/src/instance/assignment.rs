@@ -35,7 +35,7 @@ struct Member {
     id: String,
     /// It has closed, and its session has not timed out.
     is_away: bool,
-    /// Without the tasks that it has been told to give up.
+    /// Includes the tasks that it has yet to give up.
     assigned: BTreeSet<TaskId>,
     target: BTreeSet<TaskId>,
     /// Those of its instance that have caught up. `None` in a release without standbys.

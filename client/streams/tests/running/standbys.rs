@@ -161,7 +161,8 @@ async fn a_task_stays_if_its_next_owner_dies_during_the_warm_up() {
     blocker.abort().await.unwrap();
     until(async || {
         let mut groups = rounds.cluster.admin.describe_groups(&["app"]).await;
-        groups.remove(0).unwrap().members[0].assigned.len() == 2
+        let group = groups.remove(0).unwrap();
+        group.state == corelog_client::GroupState::Stable && group.members[0].assigned.len() == 2
     })
     .await;
     rounds.play().await;

@@ -59,7 +59,7 @@ fields! {
         pub topic_names: Vec<String>,
         /// A regular expression over the names of further topics.
         pub topic_pattern: Option<String>,
-        /// The current assignment.
+        /// The current assignment, including the partitions that it has yet to revoke.
         pub assigned: Vec<TopicPartitions>,
         /// The target assignment.
         pub target: Vec<TopicPartitions>,

@@ -6,8 +6,8 @@ use std::process::ExitCode;
 
 use anyhow::anyhow;
 use corelog_client::{
-    Admin, AdminError, CommittedOffset, ConsumeError, GroupDescription, GroupMember, Offset,
-    OffsetQuery, ShareGroupDescription, TopicPartition,
+    Admin, AdminError, CommittedOffset, ConsumeError, GroupDescription, GroupMember, GroupState,
+    Offset, OffsetQuery, ShareGroupDescription, TopicPartition,
 };
 use corelog_collections::InsertAll;
 use futures_util::{StreamExt, stream};
@@ -288,6 +288,17 @@ impl From<GroupMember> for Member {
     }
 }
 
+impl Member {
+    fn write_unrevoked(&self, out: &mut TextWriter) -> io::Result<()> {
+        let target: BTreeSet<&String> = self.target.iter().insert_all();
+        let unrevoked = self.assigned.iter().filter(|it| !target.contains(it));
+        match Vec::from_iter(unrevoked.map(String::as_str)).join(", ") {
+            none if none.is_empty() => Ok(()),
+            names => writeln!(out, "  {} has yet to revoke {names}", self.member_id),
+        }
+    }
+}
+
 fn shown(partitions: &[TopicPartition]) -> Vec<String> {
     partitions.iter().map(ToString::to_string).collect()
 }
@@ -330,6 +341,12 @@ impl Described {
                 ]);
             }
             table.write(out, "  ")?;
+        }
+        // Only these groups have target assignments that differ from the current ones.
+        if self.state == state_name(GroupState::Reconciling) {
+            for member in &self.members {
+                member.write_unrevoked(out)?;
+            }
         }
         if !self.offsets.is_empty() {
             self.offsets_table().write(out, "  ")?;

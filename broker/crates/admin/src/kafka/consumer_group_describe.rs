@@ -102,7 +102,7 @@ fn describe_member<'a>(image: &'a MetadataImage, member: &'a MemberDescription) 
         client_host: &metadata.client_host,
         subscribed_topic_names: names.map(String::as_str).collect(),
         subscribed_topic_regex: metadata.subscribed_topic_regex.as_deref().or(Some("")),
-        assignment: described_assignment(image, &member.current.assigned),
+        assignment: described_assignment(image, &member.held),
         target_assignment: described_assignment(image, &member.target),
         member_type: match metadata.classic {
             Some(_) => CLASSIC,

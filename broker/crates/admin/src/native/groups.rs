@@ -149,7 +149,7 @@ fn consumer_member(member: consumer::MemberDescription) -> GroupMember {
         epoch: member.current.member_epoch,
         topic_names: metadata.subscribed_topic_names.into_iter().collect(),
         topic_pattern: metadata.subscribed_topic_regex,
-        assigned: by_topic(&member.current.assigned),
+        assigned: by_topic(&member.held),
         target: by_topic(&member.target),
     }
 }

@@ -39,10 +39,7 @@ pub(crate) async fn describe(access: &Access, group: &str) -> Result<Response, A
     let response = send(access, group, Command::Describe).await?;
     if let Response::Described(Description::Consumer(group)) = &response {
         let members = group.members.iter();
-        check_assigned_topics(
-            access,
-            &mut members.flat_map(|it| [&it.current.assigned, &it.target]),
-        )?;
+        check_assigned_topics(access, &mut members.flat_map(|it| [&it.held, &it.target]))?;
     }
     Ok(response)
 }

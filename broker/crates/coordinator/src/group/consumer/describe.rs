@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use corelog_collections::InsertAll;
 use corelog_types::{GroupId, MemberId};
 
 use super::{Assignor, ConsumerGroup, CurrentAssignment, MemberMetadata, MemberState, Partitions};
@@ -23,6 +24,8 @@ pub struct MemberDescription {
     pub member_id: MemberId,
     pub metadata: MemberMetadata,
     pub current: CurrentAssignment,
+    /// What clients are shown. As in Kafka, it includes the partitions that are yet to be revoked.
+    pub held: Partitions,
     pub target: Partitions,
 }
 
@@ -78,6 +81,7 @@ impl ConsumerGroup {
                     member_id: member_id.clone(),
                     metadata: member.metadata.clone(),
                     current: member.current.clone(),
+                    held: member.current.held().insert_all(),
                     target: member.target.clone(),
                 })
                 .collect(),
