@@ -9,6 +9,8 @@ use corelog_client::{
     ClientConfig, ConfigChange, ConsumerRecord, ErrorCode, GroupError, NotAccepted, Offset,
     Producer, ProducerRecord, RunError, ShareConsumer,
 };
+use corelog_protocol::record::BatchBuilder;
+use corelog_protocol::{Compression, Timestamp};
 use tokio::sync::{Barrier, Notify, watch};
 
 use super::fixture::{Fixture, partition};
@@ -147,6 +149,35 @@ async fn a_stop_uses_up_no_delivery() {
         0.0
     );
     assert_eq!(queue.described().await, (0, 0));
+}
+
+#[tokio::test]
+async fn retried_jobs_do_not_each_carry_their_batch() {
+    let queue = Queue::start(1, 0, "group.share.delivery.count.limit = 2").await;
+    let mut batch = BatchBuilder::new(Compression::None, 0);
+    for job in 0..200_u32 {
+        let (time, key) = (Timestamp::new(1), job.to_be_bytes());
+        batch
+            .append(time, Some(&key), Some(&[0; 1000]), &[])
+            .unwrap();
+    }
+    let batch = batch.finish(None);
+    queue.fixture.connect().produce(queue.topic_id, 0, &batch);
+    let mut crashing = ShareMember::new(
+        queue.fixture.broker.process().kafka(),
+        GROUP,
+        "a",
+        queue.topic_id,
+    );
+    assert_eq!(crashing.fetch(&[]).acquired, [(0, 199, 1)]);
+    drop(crashing);
+    queue.work(200, 10).await.unwrap();
+    assert_eq!(queue.deliveries(), [1; 200]);
+    let sent = queue
+        .fixture
+        .metrics()
+        .total("corelog_topic_fetch_bytes_total");
+    assert!((2.0..2.1).contains(&(sent / batch.len() as f64)), "{sent}");
 }
 
 #[tokio::test]

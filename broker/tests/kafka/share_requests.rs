@@ -296,3 +296,23 @@ fn a_member_that_does_not_read_holds_no_fetch_memory_and_gets_its_records_later(
     assert_eq!(fetched.records as i64, last + 1);
     assert_eq!(member.acknowledge(&[(0, last, &[ACCEPT])]), ErrorCode::None);
 }
+
+#[test]
+fn a_member_that_does_not_read_a_part_of_a_batch_holds_no_fetch_memory_and_gets_it_later() {
+    let queue = Queue::start("socket.send.buffer.bytes = 65536");
+    queue.produce(0, &[&*"x".repeat(1000); 900]);
+    let mut member = queue.member("a");
+    assert_eq!(member.fetch(&[]).records, 900);
+    assert_eq!(
+        member.acknowledge(&[(100, 549, &[RELEASE])]),
+        ErrorCode::None
+    );
+    let asked = member.send_fetch(&[]);
+    member.client.until_readable();
+    until(|| queue.broker.metrics().total("corelog_memory_lent_bytes") == 0.0);
+    let fetched = member.fetched(asked);
+    assert_eq!(
+        (fetched.acquired, fetched.records),
+        (vec![(100, 549, 2)], 450)
+    );
+}

@@ -180,7 +180,7 @@ impl State {
         let held = self.waiting.len() + self.running;
         let records = self.limit.saturating_add(ahead).saturating_sub(held);
         let bytes = self.max_bytes.saturating_sub(self.waiting_bytes);
-        // The broker sends whole batches, however few of their records are wanted.
+        // The broker may send whole batches, however few of their records are wanted.
         if records < (ahead / 2).max(1) || bytes == 0 {
             return (0, 0);
         }

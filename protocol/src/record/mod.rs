@@ -32,6 +32,8 @@ pub use builder::{AppendError, BatchBuilder, MAX_BATCH_BYTES, ProducerStamp};
 pub use compression::{CompressionError, decompress};
 pub use control::{END_MARKER_BYTES, EndMarker, coordinator_batch};
 pub use decoded::{DecodedBatch, ReadBatchError, SharedRecord};
+#[doc(hidden)]
+pub use filter::IndexedBatch;
 pub use filter::{Filter, FilterError, Survivors, empty_batch};
 pub use header::*;
 pub use lz4_frame::Lz4FrameError;

@@ -1,9 +1,10 @@
-//! Removes records from a batch, for compaction.
+//! Removes records from a batch, for compaction and for share groups.
 //!
 //! The base offset, last offset delta and base timestamp are preserved, so retained records are
 //! copied byte for byte. The exception is a delete horizon (KIP-534): it replaces the base
 //! timestamp, so the timestamp deltas are rewritten.
 
+mod indexed;
 #[cfg(test)]
 mod tests;
 
@@ -13,12 +14,13 @@ use bytes::BytesMut;
 
 use crate::record::compression::Compressor;
 use crate::record::decoded::ReadBatchError;
-use crate::record::header::{Attributes, BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES};
+use crate::record::header::{Attributes, BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES, BatchHeader};
 use crate::record::patch::seal;
 use crate::record::records::{Record, RecordError, RecordIter, RecordsInfo};
 use crate::record::varint::{put_varint, put_varlong, take_varint, take_varlong, varlong_length};
 use crate::record::view::BatchView;
 use crate::{Compression, Timestamp, TimestampType};
+pub use indexed::IndexedBatch;
 
 /// Why records cannot be taken out of a batch.
 #[derive(Debug, thiserror::Error)]
@@ -184,14 +186,7 @@ impl Filter {
             compressor(&mut self.compressors, codec).compress(&self.plain, &mut self.compressed);
             out.extend_from_slice(&self.compressed);
         }
-        let bytes = out.len() - start;
-        let Ok(length) = i32::try_from(bytes - BATCH_PREFIX_BYTES) else {
-            out.truncate(start);
-            return Err(FilterError::TooLarge { bytes });
-        };
         let mut header = batch.header().clone();
-        header.batch_length.set(length);
-        header.records_count.set(survivors.kept.cast_signed());
         if let Some(horizon) = horizon {
             let attributes = batch.attributes().with_delete_horizon(true);
             header.attributes.set(attributes.bits());
@@ -205,9 +200,27 @@ impl Filter {
                 .max_timestamp
                 .set(max_timestamp.max(Timestamp::NONE).get());
         }
-        seal(header, &mut out[start..]);
-        Ok(())
+        finish(header, survivors.kept, out, start)
     }
+}
+
+/// Completes the batch at `start`, which has room for its header and then `count` records. Removes
+/// it if it is too large.
+fn finish(
+    mut header: BatchHeader,
+    count: u32,
+    out: &mut Vec<u8>,
+    start: usize,
+) -> Result<(), FilterError> {
+    let bytes = out.len() - start;
+    let Ok(length) = i32::try_from(bytes - BATCH_PREFIX_BYTES) else {
+        out.truncate(start);
+        return Err(FilterError::TooLarge { bytes });
+    };
+    header.batch_length.set(length);
+    header.records_count.set(count.cast_signed());
+    seal(header, &mut out[start..]);
+    Ok(())
 }
 
 /// Appends a header-only batch that preserves the producer state and offset range, like Kafka's

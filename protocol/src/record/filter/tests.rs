@@ -192,3 +192,39 @@ fn records_that_do_not_decode_are_rejected() {
         Err(FilterError::Batch(ReadBatchError::Compression(_)))
     ));
 }
+
+#[test]
+fn a_part_of_a_compacted_batch_has_its_records_and_its_header() {
+    let offsets = |range: Range<i64>| Offset::new(range.start)..Offset::new(range.end);
+    for codec in CODECS {
+        let (whole, mut filter, mut compacted) = (ten_records(codec), Filter::new(), Vec::new());
+        let (whole, _) = BatchView::parse(&whole).unwrap();
+        let stays = |it: &Record<'_>| !matches!(it.offset.get(), 103 | 104 | 109);
+        filter.select(&whole, LIMIT, stays).unwrap();
+        let horizon = Some(Timestamp::new(9_000));
+        filter.write(&whole, horizon, &mut compacted).unwrap();
+        let indexed = IndexedBatch::new(&compacted, 1000).unwrap();
+        for (wanted, expected) in [
+            ([90..101, 102..106], &[0, 2, 5][..]),
+            ([101..102, 108..200], &[1, 8]),
+            ([103..105, 109..110], &[8]),
+        ] {
+            let (wanted, mut out) = (wanted.map(offsets), vec![9]);
+            let bytes = indexed.write(&wanted, LIMIT, &mut out).unwrap();
+            indexed.write(&wanted, bytes - 1, &mut out).unwrap_err();
+            let (part, rest) = BatchView::parse(&out[1..]).unwrap();
+            assert!(rest.is_empty());
+            part.verify_crc().unwrap();
+            let expected = expected.iter().map(|it| read(&whole).swap_remove(*it));
+            assert_eq!(read(&part), Vec::from_iter(expected));
+            // All but the length, the CRC and the count.
+            for field in [0..8, 12..17, 21..57] {
+                assert_eq!(part.bytes()[field.clone()], compacted[field]);
+            }
+        }
+        let is_within_limit = IndexedBatch::new(&compacted, 50).is_ok();
+        assert_eq!(is_within_limit, codec == Compression::None);
+        compacted[30] ^= 1;
+        assert!(IndexedBatch::new(&compacted, 1000).is_err());
+    }
+}

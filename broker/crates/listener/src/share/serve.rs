@@ -177,7 +177,9 @@ fn permitted_acknowledgements(
 
 /// Returns the size of the records that will be sent.
 fn add_outcome(access: &Access, outcome: ShareOutcome, served: &mut Served) -> usize {
-    let (id, bytes) = (outcome.id, outcome.data.len());
+    let id = outcome.id;
+    let records = (outcome.extract).map_or(Part::Records(id, outcome.data), Part::Encoded);
+    let bytes = records.len();
     let partition = served.add(id.topic_id, id.partition.get());
     partition.acknowledge_error = outcome.acknowledge_error;
     partition.fetch_error = outcome.fetch_error;
@@ -190,7 +192,7 @@ fn add_outcome(access: &Access, outcome: ShareOutcome, served: &mut Served) -> u
         return 0;
     }
     partition.acquired = outcome.acquired;
-    partition.records = Some(Part::Records(id, outcome.data));
+    partition.records = Some(records);
     bytes
 }
 

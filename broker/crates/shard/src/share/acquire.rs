@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::task::Poll;
 
+use bytes::Bytes;
 use corelog_coordinator::share::{AcquireMode, Holder, LogRead};
 use corelog_log::MemoryWait;
 use corelog_protocol::{ErrorCode, Offset};
@@ -66,6 +67,8 @@ pub(super) struct AcquireResponse<D = FetchedData> {
 pub(super) struct AcquireResult<D = FetchedData> {
     pub(super) status: Result<Status, ApiError>,
     pub(super) data: D,
+    /// Replaces `data`.
+    pub(super) extract: Option<Bytes>,
     pub(super) acquired: Vec<AcquiredRecords>,
 }
 
@@ -312,14 +315,20 @@ impl SharePartitionLeader {
         };
         self.watch_locks_from(time);
         batches.truncate_after(last.offsets.end, &mut data);
-        unpin_if_scarce(&self.router.shard, &mut data);
+        let memory = &self.groups().memory;
+        let extract = (self.extracts.borrow_mut()).extract(&data, batches, &acquired, memory);
+        let bytes = extract.as_ref().map_or(data.len(), Bytes::len);
+        match extract {
+            Some(_) => data = FetchedData::Empty,
+            None => unpin_if_scarce(&self.router.shard, &mut data),
+        }
         self.groups().metrics.count_acquired(&acquired);
         self.partition.count_sent(Sent {
-            bytes: data.len() as u64,
+            bytes: bytes as u64,
             records: acquired.records.unsigned_abs(),
         });
         budget.has_records = true;
-        budget.bytes = budget.bytes.saturating_sub(data.len());
+        budget.bytes = budget.bytes.saturating_sub(bytes);
         budget.records = match acquired.is_isolated {
             true => 0,
             false => budget.records - acquired.records,
@@ -327,6 +336,7 @@ impl SharePartitionLeader {
         AcquireResult {
             status: Ok(Status::HasMore),
             data,
+            extract,
             acquired: batches.split_ranges(&acquired.ranges, budget.range_length),
         }
     }
@@ -357,6 +367,7 @@ impl AcquireResult {
         Self {
             status,
             data: FetchedData::Empty,
+            extract: None,
             acquired: Vec::new(),
         }
     }
@@ -367,6 +378,7 @@ impl<D> AcquireResponse<D> {
         let results = self.results.into_iter().map(|it| AcquireResult {
             status: it.status,
             data: change(it.data),
+            extract: it.extract,
             acquired: it.acquired,
         });
         AcquireResponse {

@@ -7,8 +7,8 @@ use std::ops::Range;
 
 use corelog_collections::DynSort;
 use corelog_coordinator::share::AcquiredRange;
-use corelog_protocol::Offset;
 use corelog_protocol::record::{Attributes, BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES, BatchHeader};
+use corelog_protocol::{Compression, Offset};
 use corelog_replica::partition::{Fetched, FetchedData};
 
 use super::request::AcquiredRecords;
@@ -18,8 +18,15 @@ pub(super) struct Batches {
     pub(super) offsets: Range<Offset>,
     /// The offsets of each batch that is no marker, is not aborted, and has records.
     pub(super) deliverable: Vec<Range<Offset>>,
-    /// Where each of those ends in the data.
-    end_positions: Vec<usize>,
+    /// One for each of those.
+    locations: Vec<Location>,
+}
+
+/// A batch within the data of a read.
+pub(super) struct Location {
+    pub(super) bytes: Range<usize>,
+    pub(super) crc: u32,
+    pub(super) is_compressed: bool,
 }
 
 /// What the last read has found. A log is read by bytes, but a share fetch asks for records.
@@ -52,7 +59,7 @@ impl Batches {
         let mut batches = Self {
             offsets: from..from,
             deliverable: Vec::new(),
-            end_positions: Vec::new(),
+            locations: Vec::new(),
         };
         let mut aborted = Vec::from_iter(&fetched.aborted);
         aborted.dyn_sort_by_key(|it| it.first_offset);
@@ -72,7 +79,11 @@ impl Batches {
                 aborting_producers.retain(|it| *it != producer);
             } else if !is_aborted && header.has_records() {
                 batches.deliverable.push(offsets);
-                batches.end_positions.push(position);
+                batches.locations.push(Location {
+                    bytes: position - header.batch_bytes()..position,
+                    crc: u32::from_be_bytes(header.field(offset_of!(BatchHeader, crc))),
+                    is_compressed: attributes.compression() != Some(Compression::None),
+                });
             }
         });
         if let FetchedData::Local(read) = &fetched.data {
@@ -81,8 +92,13 @@ impl Batches {
         batches
     }
 
+    /// The deliverable batches.
+    pub(super) fn located(&self) -> impl Iterator<Item = (&Range<Offset>, &Location)> + Clone {
+        self.deliverable.iter().zip(&self.locations)
+    }
+
     pub(super) fn sizes(&self) -> Option<ReadSizes> {
-        let bytes = *self.end_positions.last()?;
+        let bytes = self.locations.last()?.bytes.end;
         let records: i64 = self
             .deliverable
             .iter()
@@ -97,7 +113,7 @@ impl Batches {
     /// Drops the batches after the one in which the acquired records `end`.
     pub(super) fn truncate_after(&self, end: Offset, data: &mut FetchedData) {
         let last = self.deliverable.partition_point(|it| it.end < end);
-        data.truncate(self.end_positions[last], self.deliverable[last].end);
+        data.truncate(self.locations[last].bytes.end, self.deliverable[last].end);
     }
 
     /// Ends a range with the batch in which it reaches `length`, as Kafka does for `BatchSize`.

@@ -204,6 +204,7 @@ impl<'a> Fetch<'a> {
         if !result.acquired.is_empty() {
             let outcome = self.outcomes.of(id);
             (outcome.data, outcome.acquired) = (result.data, result.acquired);
+            outcome.extract = result.extract;
         }
         let status = match result.status {
             Ok(Status::Deferred) => return Turn::Deferred,

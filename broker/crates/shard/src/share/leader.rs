@@ -19,6 +19,7 @@ use super::ShareGroups;
 use super::attachments::Attachments;
 use super::batches::ReadSizes;
 use super::dead_letters::DroppedLetters;
+use super::extracts::Extracts;
 use super::limits::MemoryPermit;
 use super::metrics::{Warning, log_warning};
 use super::reports::{Report, SessionHandle};
@@ -48,6 +49,7 @@ pub(super) struct SharePartitionLeader {
     /// The offset of the last read, if it has started a download from the object store.
     pub(super) awaited_download: Cell<Option<Offset>>,
     pub(super) read_sizes: Cell<ReadSizes>,
+    pub(super) extracts: RefCell<Extracts>,
     /// When the task that watches the locks and the leadership wakes next.
     watch_deadline: Cell<Option<Instant>>,
     wake_watcher: Notify,
@@ -123,6 +125,7 @@ impl SharePartitionLeader {
             read_turn: Semaphore::new(1),
             awaited_download: Cell::new(None),
             read_sizes: Cell::default(),
+            extracts: RefCell::default(),
             watch_deadline: Cell::new(None),
             wake_watcher: Notify::new(),
             is_unloaded: Cell::new(false),
@@ -208,7 +211,13 @@ impl SharePartitionLeader {
     }
 
     pub(super) fn charge_memory(&self) {
-        let runs = self.state.get().map_or(0, |it| it.borrow().heap_bytes());
+        let runs = self.state.get().map_or(0, |state| {
+            let state = state.borrow();
+            self.extracts
+                .borrow_mut()
+                .forget_below(state.start_offset());
+            state.heap_bytes()
+        });
         let charged = self.memory.borrow_mut().resize(BASE_BYTES + runs);
         if let Err(error) = charged {
             self.fail(&error);

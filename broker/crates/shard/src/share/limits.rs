@@ -107,15 +107,24 @@ impl ShareMemory {
     pub(super) fn session_permit(&self) -> Option<SessionPermit> {
         let of_sessions = self.0.for_sessions.try_acquire(SESSION_PERMIT_BYTES)?;
         let memory = self.admit(SESSION_PERMIT_BYTES).ok()?;
-        let (release, released) = remote::channel();
-        let hold = async move {
-            let _ = released.await;
-            drop((of_sessions, memory));
-        };
-        spawn(hold).detach();
         Some(SessionPermit {
-            _release: Arc::new(release),
+            _release: hold(memory, Some(of_sessions)),
         })
+    }
+
+    /// Indexed batches and extracts are optional, so they only use memory while little is in use.
+    pub(super) fn room_for_indexed_batches(&self) -> usize {
+        (self.limit() / 4).saturating_sub(self.used())
+    }
+
+    pub(super) fn room_for_extracts(&self) -> usize {
+        (self.limit() / 8 * 3).saturating_sub(self.used())
+    }
+
+    /// An extract takes no fetch memory, because a slow reader's cannot be freed and read again.
+    pub(super) fn charge_extract(&self, bytes: usize) -> Option<Arc<ReplySender<()>>> {
+        let memory = (bytes <= self.room_for_extracts()).then(|| self.admit(bytes))?;
+        Some(hold(memory.ok()?, None))
     }
 
     /// Leaves the reserve to locks. One batch at a time needs no memory, because the runs of waiting
@@ -164,6 +173,17 @@ impl Drop for MemoryPermit {
     fn drop(&mut self) {
         let _ = self.resize(0);
     }
+}
+
+/// Keeps the permits until the result's last clone is dropped, on any thread.
+fn hold(memory: MemoryPermit, other: Option<Permit>) -> Arc<ReplySender<()>> {
+    let (release, released) = remote::channel();
+    let hold = async move {
+        let _ = released.await;
+        drop((other, memory));
+    };
+    spawn(hold).detach();
+    Arc::new(release)
 }
 
 pub(super) fn out_of_memory() -> ApiError {

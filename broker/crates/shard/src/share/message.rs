@@ -45,6 +45,12 @@ pub(super) struct RecordsCopy {
     _charge: Arc<ReplySender<()>>,
 }
 
+impl RecordsCopy {
+    pub(super) fn new(bytes: Vec<u8>, _charge: Arc<ReplySender<()>>) -> Self {
+        Self { bytes, _charge }
+    }
+}
+
 impl AsRef<[u8]> for RecordsCopy {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
@@ -93,10 +99,7 @@ async fn serve_acquire(
         (!data.is_empty()).then(|| {
             let bytes = contiguous(&data);
             originals.push(data);
-            RecordsCopy {
-                bytes,
-                _charge: Arc::clone(&charge),
-            }
+            RecordsCopy::new(bytes, Arc::clone(&charge))
         })
     });
     drop((charge, reply.send(response)));

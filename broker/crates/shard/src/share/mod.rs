@@ -17,6 +17,7 @@
 //! | `leader` | the leading shard | one loaded share-partition, and its lock timer |
 //! | `attachments` | the leading shard | its sessions, and whose turn it is |
 //! | `acquire`, `batches` | the leading shard | reads records, and then locks them |
+//! | `extracts` | the leading shard | copies a few records out of large batches |
 //! | `acknowledge` | the leading shard | applies acknowledgements, and waits for their write |
 //! | `storing`, `calls` | the leading shard | loads and writes the state at the coordinator |
 //! | `dead_letters` | the leading shard | appends to the dead-letter topic |
@@ -29,6 +30,7 @@ mod attachments;
 mod batches;
 mod calls;
 mod dead_letters;
+mod extracts;
 mod fetch;
 mod lag;
 mod leader;

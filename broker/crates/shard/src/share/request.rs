@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use corelog_protocol::Offset;
 use corelog_replica::partition::FetchedData;
 use corelog_types::{ApiError, TopicPartition};
@@ -35,6 +36,9 @@ pub struct ShareOutcome {
     pub fetch_error: Option<ApiError>,
     /// Consecutive batches of the log. They may hold records that are not in `acquired`.
     pub data: FetchedData,
+    /// Replaces `data` if few of its records are acquired. The log does not have these bytes, so they
+    /// cannot be read again.
+    pub extract: Option<Bytes>,
     pub acquired: Vec<AcquiredRecords>,
 }
 
@@ -58,6 +62,7 @@ impl Outcomes {
             acknowledge_error: None,
             fetch_error: None,
             data: FetchedData::Empty,
+            extract: None,
             acquired: Vec::new(),
         })
     }

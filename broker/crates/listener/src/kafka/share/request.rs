@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use corelog_coordinator::share::Acknowledgement;
+use corelog_protocol::PartitionIndex;
 use corelog_protocol::kafka::KafkaApi;
 use corelog_protocol::kafka::messages::{ShareAcknowledgeRequest, ShareFetchRequest, share_fetch};
 use corelog_protocol::{ErrorCode, TopicId};
@@ -13,7 +14,6 @@ use super::reply::ShareReply;
 use crate::close::CloseReason;
 use crate::fetch_limits;
 use crate::kafka::context::{RequestContext, Response};
-use crate::response_part::Part;
 use crate::share::{
     CLOSING_EPOCH, Member, NamedPartition, OPENING_EPOCH, SessionChange, SessionKey, SessionNode,
     ShareRequest, invalid,
@@ -43,8 +43,9 @@ pub(in crate::kafka) async fn handle(mut context: RequestContext) -> Result<Resp
     };
     if let Ok(served) = &result {
         for partition in &served.partitions {
-            if let Some(Part::Records(id, records)) = &partition.records {
-                connection.record_traffic(id.topic_id, id.partition, records.len());
+            if let Some(records) = &partition.records {
+                let index = PartitionIndex::new(partition.index);
+                connection.record_traffic(partition.topic_id, index, records.len());
             }
         }
         if served.throttle.is_some() {

@@ -4,6 +4,7 @@
 
 mod costs;
 mod dead_letters;
+mod extracts;
 mod faults;
 mod fetching;
 mod memory;
@@ -176,7 +177,11 @@ impl Broker {
 
     /// Appends one batch, on the owning shard.
     async fn produce_values(&self, id: TopicPartition, values: &[&[u8]]) {
-        let mut batch = BatchBuilder::new(Compression::None, 0);
+        self.produce_with(Compression::None, id, values).await;
+    }
+
+    async fn produce_with(&self, codec: Compression, id: TopicPartition, values: &[&[u8]]) {
+        let mut batch = BatchBuilder::new(codec, 0);
         for value in values {
             batch
                 .append(Timestamp::new(unix_millis()), None, Some(value), &[])
