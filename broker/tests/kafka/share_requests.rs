@@ -316,3 +316,42 @@ fn a_member_that_does_not_read_a_part_of_a_batch_holds_no_fetch_memory_and_gets_
         (vec![(100, 549, 2)], 450)
     );
 }
+
+#[test]
+fn a_new_group_gets_all_records_from_its_subscription_on_although_it_cannot_fetch() {
+    let queue = Queue::start("group.share.max.share.sessions = 1");
+    let (address, mut native) = (queue.broker.kafka(), queue.broker.connect());
+    let subscribe = || {
+        let request = ShareGroupHeartbeatRequest {
+            group_id: "new",
+            member_id: "a",
+            subscribed_topic_names: Some(vec![TOPIC, "later"]),
+            ..Default::default()
+        };
+        let body = KafkaClient::connect(address).ask(KafkaApi::ShareGroupHeartbeat, 1, &request);
+        let response = ShareGroupHeartbeatResponse::decode(&body, 1).unwrap();
+        assert_eq!(response.error_code, 0);
+    };
+    queue.produce(0, &["old"]);
+    let mut other = queue.member("other");
+    other.fetch(&[]);
+    subscribe();
+    let member_of = |topic_id| ShareMember::new(address, "new", "a", topic_id);
+    let refused = member_of(queue.topic_id).fetch(&[]);
+    assert_eq!(refused.error, ErrorCode::ShareSessionLimitReached);
+    queue.produce(0, &["job"]);
+    let later = native.create_topic(NewTopicBuilder::new("later", 1));
+    assert_eq!(
+        native.produce(later, 0, &batch_of(["job"])).error,
+        ErrorCode::None
+    );
+    subscribe();
+    drop(other);
+    for (topic_id, offset) in [(queue.topic_id, 1), (later, 0)] {
+        until(|| queue.broker.metrics().total("corelog_share_sessions") == 0.0);
+        assert_eq!(
+            member_of(topic_id).fetch(&[]).acquired,
+            [(offset, offset, 1)]
+        );
+    }
+}

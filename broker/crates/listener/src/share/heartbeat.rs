@@ -25,11 +25,17 @@ pub(crate) async fn heartbeat(
         Ok(checked) => checked,
         Err(rejection) => return (Err(rejection), None),
     };
+    let names_topics = heartbeat.subscribed_topic_names.is_some();
     let command = Command::Share(ShareCommand::Heartbeat(heartbeat));
-    let (result, hint) = call_coordinator(access, group, command).await;
-    let result = result.map(|response| match response {
-        Response::Share(ShareResponse::Heartbeat(reply)) => reply,
-        other => unreachable!("unexpected response: {other:?}"),
-    });
-    (result, hint)
+    let (result, hint) = call_coordinator(access, group.clone(), command).await;
+    let mut reply = match result {
+        Ok(Response::Share(ShareResponse::Heartbeat(reply))) => reply,
+        Ok(other) => unreachable!("unexpected response: {other:?}"),
+        Err(error) => return (Err(error), hint),
+    };
+    let router = access.router();
+    let started = router
+        .start_share_partitions(group, &mut reply, names_topics)
+        .await;
+    (started.map(|()| reply), hint)
 }

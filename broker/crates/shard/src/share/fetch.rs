@@ -18,8 +18,8 @@ use super::request::{Outcomes, ShareFetchParams};
 use super::session::{Entry, ShareSession};
 use crate::Router;
 
-/// A partition's first fetch waits this long for the coordinator, even beyond its `max_wait`. With
-/// `share.auto.offset.reset=latest`, records that are produced after that fetch are then delivered.
+/// A partition's first fetch waits this long for the coordinator, even beyond its `max_wait`. So
+/// even a fetch that does not wait for records gets those that exist.
 const FIRST_FETCH_WAIT: Duration = Duration::from_secs(1);
 
 /// The longest that a fetch without records holds back an error that a new leader would not cure.

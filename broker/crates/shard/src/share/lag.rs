@@ -24,7 +24,7 @@ pub struct LogOffsets {
     /// The high watermark.
     pub(crate) end: Offset,
     /// Where the epoch of the query ends, if the leader's is newer.
-    epoch_end: Option<Offset>,
+    pub(super) epoch_end: Option<Offset>,
     pub leader_epoch: LeaderEpoch,
 }
 

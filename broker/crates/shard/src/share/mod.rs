@@ -21,6 +21,7 @@
 //! | `acknowledge` | the leading shard | applies acknowledgements, and waits for their write |
 //! | `storing`, `calls` | the leading shard | loads and writes the state at the coordinator |
 //! | `dead_letters` | the leading shard | appends to the dead-letter topic |
+//! | `subscribing` | the connection's shard | stores where a new subscription starts |
 //! | `lag` | any | finds the ends of logs on all brokers |
 //! | `limits`, `metrics` | any | bounds sessions and memory; counts |
 
@@ -41,6 +42,7 @@ mod reports;
 mod request;
 mod session;
 mod storing;
+mod subscribing;
 #[cfg(test)]
 mod tests;
 

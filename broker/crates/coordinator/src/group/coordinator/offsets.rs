@@ -120,6 +120,13 @@ impl Offsets {
         known.into_iter().flat_map(|it| it.partitions.values())
     }
 
+    /// The number of offsets that [`Offsets::of_topic`] returns.
+    pub(super) fn count_of_topic(&self, topic: &str, topic_id: TopicId) -> usize {
+        let known = self.by_topic.get(topic);
+        let known = known.filter(|it| it.topic_id == Some(topic_id));
+        known.map_or(0, |it| it.partitions.len())
+    }
+
     pub(super) fn topic_count(&self) -> usize {
         self.by_topic.len()
     }

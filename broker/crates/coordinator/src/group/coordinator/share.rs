@@ -1,7 +1,9 @@
 //! The commands for a share group. Each of its share-partitions is stored as a committed offset.
 
+use std::collections::BTreeSet;
+
 use corelog_collections::DynSort;
-use corelog_config::ShareGroupConfig;
+use corelog_config::{ShareGroupConfig, ShareOffsetReset};
 use corelog_protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 use corelog_types::TopicPartition;
 
@@ -11,8 +13,9 @@ use super::share_budget::FreeMemory;
 use super::{Command, Commit, Coordinator, OffsetAndMetadata, Response};
 use crate::group::consumer::Topics;
 use crate::group::share::{
-    AllShareOffsets, LoadState, LoadedState, MemberLimits, ShareCommand, ShareError, ShareGroup,
-    ShareGroupRecord, ShareOffset, ShareResponse, StateMetadata, WriteState,
+    AllShareOffsets, LatestStart, LoadState, LoadedState, MemberLimits, ShareCommand, ShareError,
+    ShareGroup, ShareGroupRecord, ShareGroupState, ShareOffset, ShareResponse, StateMetadata,
+    UnstartedPartition, WriteState,
 };
 use crate::share::{EpochHistory, StoredState, UnreadableState};
 
@@ -140,10 +143,38 @@ fn execute(
                 metadata_bytes_max: scope.config.consumer.member_metadata_bytes_max,
                 free_bytes: free.member_bytes,
             };
-            ShareResponse::Heartbeat(group.heartbeat(heartbeat, &limits, now, topics)?)
+            let member_id = heartbeat.member_id.clone();
+            let is_latest = config.auto_offset_reset == ShareOffsetReset::Latest;
+            // Found first, because the heartbeat makes the member forget which topics are new.
+            let named = heartbeat.subscribed_topic_names.as_deref();
+            let names = named.unwrap_or_else(|| group.subscription_of(&member_id));
+            let names = if is_latest { names } else { &[] };
+            let unstarted = unstarted_partitions(group, offsets, names, scope);
+            let mut reply = group.heartbeat(heartbeat, &limits, now, topics)?;
+            if !is_latest {
+                group.pending_starts.clear();
+            } else if !group.subscription_of(&member_id).is_empty() {
+                let known = unstarted
+                    .iter()
+                    .filter_map(|it| Some((it.partition, it.start?)));
+                group.pending_starts.extend(known);
+                reply.unstarted = unstarted;
+            }
+            ShareResponse::Heartbeat(reply)
+        }
+        ShareCommand::Start(partitions) => {
+            start(group, offsets, &partitions, scope)?;
+            ShareResponse::Started
         }
         ShareCommand::Describe => ShareResponse::Described(group.describe()),
-        ShareCommand::Load(request) => load(offsets, &request, is_memory_low, scope)?,
+        ShareCommand::Load(request) => {
+            let pending = group.pending_starts.get(&request.partition).copied();
+            let response = load(offsets, &request, pending, is_memory_low, scope)?;
+            if let ShareResponse::Loaded(_) = response {
+                group.pending_starts.remove(&request.partition);
+            }
+            response
+        }
         ShareCommand::Write(request) => {
             write(offsets, &request, scope)?;
             ShareResponse::Written { is_memory_low }
@@ -155,10 +186,13 @@ fn execute(
                 topic_name(start.partition, topics)?;
             }
             for start in starts {
-                let (partition, epoch) = (start.partition, start.leader_epoch);
-                let count = initial_partitions(offsets, topic_name(partition, topics)?, topics);
-                let text = StateMetadata::encode(None, count);
-                store(offsets, partition, start.offset, epoch, text, scope)?;
+                store_start(
+                    offsets,
+                    start.partition,
+                    start.offset,
+                    start.leader_epoch,
+                    scope,
+                )?;
             }
             ShareResponse::OffsetsAltered
         }
@@ -185,11 +219,69 @@ fn check_empty(group: &ShareGroup, scope: &GroupContext<'_>) -> Result<(), Share
     group.check_empty(config_of(scope).heartbeat_interval, scope.context.now)
 }
 
+/// The partitions of the named topics whose start depends on when it is looked up, as many as fit in
+/// one batch.
+fn unstarted_partitions(
+    group: &ShareGroup,
+    offsets: &Offsets,
+    names: &[String],
+    scope: &GroupContext<'_>,
+) -> Vec<UnstartedPartition> {
+    let (topics, mut unstarted) = (scope.context.topics, Vec::new());
+    let (most, mut seen) = (max_tombstones_per_batch(scope.group_id), BTreeSet::new());
+    for (name, topic) in names.iter().filter_map(|it| Some((it, topics.get(it)?))) {
+        let stored = offsets.count_of_topic(name, topic.id);
+        if stored >= topic.partitions as usize || !seen.insert(topic.id) {
+            continue;
+        }
+        // All records of a topic that was created after the subscription follow it.
+        let is_new = stored == 0 && group.predates(name, topic.id);
+        let first_record = is_new.then_some(LatestStart::At(Offset::ZERO, None));
+        let count = initial_partitions(offsets, name, topics).min(topic.partitions);
+        let partitions = (0..count).map(|index| TopicPartition {
+            topic_id: topic.id,
+            partition: PartitionIndex::new(index),
+        });
+        let partitions = partitions.filter(|it| offsets.get(name, *it).is_none());
+        unstarted.extend(partitions.take(most - unstarted.len()).map(|partition| {
+            let start = first_record.or(group.pending_starts.get(&partition).copied());
+            UnstartedPartition { partition, start }
+        }));
+    }
+    unstarted
+}
+
+/// Stores the starts that are known, and remembers the epochs of the others.
+fn start(
+    group: &mut ShareGroup,
+    offsets: &mut Offsets,
+    partitions: &[UnstartedPartition],
+    scope: &mut GroupContext<'_>,
+) -> Result<(), ShareError> {
+    // The members have left meanwhile, and the offsets may have been deleted on purpose.
+    if group.state() == ShareGroupState::Empty {
+        return Ok(());
+    }
+    for &UnstartedPartition { partition, start } in partitions {
+        let name = topic_name(partition, scope.context.topics);
+        match start.filter(|_| name.is_ok_and(|it| offsets.get(it, partition).is_none())) {
+            Some(LatestStart::At(offset, epoch)) => {
+                store_start(offsets, partition, offset, epoch, scope)?;
+                group.pending_starts.remove(&partition);
+            }
+            Some(start) => _ = group.pending_starts.entry(partition).or_insert(start),
+            None => {}
+        }
+    }
+    Ok(())
+}
+
 /// Keeps the epoch of the last write, because the new leader has yet to compare the state with its
 /// log.
 fn load(
     offsets: &mut Offsets,
     request: &LoadState,
+    pending: Option<LatestStart>,
     is_memory_low: bool,
     scope: &mut GroupContext<'_>,
 ) -> Result<ShareResponse, ShareError> {
@@ -204,9 +296,15 @@ fn load(
             committed.leader_epoch,
             StateMetadata::parse(&committed.metadata)?,
         ),
-        None => match is_added.then_some(Offset::ZERO).or(request.initial_offset) {
-            Some(offset) => (offset, Some(request.leader_epoch), None),
-            None => return Ok(ShareResponse::NeedsInitialOffset),
+        None => match (pending, request.initial_offset) {
+            _ if is_added => (Offset::ZERO, Some(request.leader_epoch), None),
+            (Some(LatestStart::At(offset, epoch)), _) => (offset, epoch, None),
+            // The next heartbeat finds the end of that epoch.
+            (Some(LatestStart::EndOf(epoch)), _) if epoch < request.leader_epoch => {
+                return Err(ShareError::AwaitsStart);
+            }
+            (_, Some(offset)) => (offset, Some(request.leader_epoch), None),
+            (_, None) => return Ok(ShareResponse::NeedsInitialOffset),
         },
     };
     let metadata = StateMetadata::after_load(stored, request)?;
@@ -248,6 +346,20 @@ fn initial_partitions(offsets: &Offsets, name: &str, topics: &Topics) -> i32 {
         let count = stored.find_map(|it| StateMetadata::initial_partitions(&it.metadata));
         count.unwrap_or(topic.partitions)
     })
+}
+
+/// Stores a start offset without any other state.
+fn store_start(
+    offsets: &mut Offsets,
+    partition: TopicPartition,
+    offset: Offset,
+    leader_epoch: Option<LeaderEpoch>,
+    scope: &mut GroupContext<'_>,
+) -> Result<(), ShareError> {
+    let topics = scope.context.topics;
+    let count = initial_partitions(offsets, topic_name(partition, topics)?, topics);
+    let text = StateMetadata::encode(None, count);
+    store(offsets, partition, offset, leader_epoch, text, scope)
 }
 
 fn store(

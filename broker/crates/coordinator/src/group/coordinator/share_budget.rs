@@ -16,7 +16,10 @@ use corelog_types::TopicPartition;
 use super::OffsetAndMetadata;
 use super::group::{Group, GroupContext, Members};
 use crate::group::consumer::Topics;
-use crate::group::share::{ShareCommand, ShareError, ShareHeartbeat, ShareResponse, StateMetadata};
+use crate::group::share::{
+    LatestStart, ShareCommand, ShareError, ShareHeartbeat, ShareResponse, StateMetadata,
+    UnstartedPartition,
+};
 use crate::share::{RUNS_BYTES_GUARANTEED, RUNS_BYTES_MAX, reserved_bytes_of_text};
 
 /// About the memory of a group and of each of its topics, with the longest names.
@@ -71,7 +74,7 @@ impl Group {
     }
 
     /// The most by which the command raises [`Group::share_state_bytes`]. A subscription counts with
-    /// the loads that follow it: if those were refused, `latest` would skip a running member's records.
+    /// the start offsets that follow it, so that it is refused before the member joins.
     fn share_state_growth(&self, command: &ShareCommand, topics: &Topics) -> isize {
         let mut bytes = match &self.members {
             Members::Share(_) => 0,
@@ -100,6 +103,14 @@ impl Group {
             }
             ShareCommand::Load(load) => add(load.partition),
             ShareCommand::AlterOffsets(starts) => starts.iter().for_each(|it| add(it.partition)),
+            ShareCommand::Start(partitions) => {
+                let is_known =
+                    |it: &&UnstartedPartition| matches!(it.start, Some(LatestStart::At(..)));
+                partitions
+                    .iter()
+                    .filter(is_known)
+                    .for_each(|it| add(it.partition));
+            }
             ShareCommand::Write(write) => {
                 let after = partition_bytes(&write.state.runs);
                 let before = stored(write.partition).map_or(after, stored_bytes);

@@ -23,6 +23,9 @@ pub enum ShareCommand {
     DeleteOffsets {
         topic: String,
     },
+    /// Follows a heartbeat that has returned [`UnstartedPartition`]s, with what is now known of them.
+    /// Changes no partition that has a start offset.
+    Start(Vec<UnstartedPartition>),
 }
 
 /// The responses, in the order of the commands.
@@ -44,6 +47,7 @@ pub enum ShareResponse {
         /// False if offsets remain and the command must be repeated.
         is_complete: bool,
     },
+    Started,
 }
 
 /// ShareGroupHeartbeat.
@@ -71,6 +75,25 @@ pub struct ShareHeartbeatReply {
     pub heartbeat_interval: Duration,
     /// `None`: unchanged.
     pub assignment: Option<Partitions>,
+    /// For [`ShareCommand::Start`], before the member gets its response.
+    pub unstarted: Vec<UnstartedPartition>,
+}
+
+/// A subscribed partition without a start offset, in a group with `share.auto.offset.reset=latest`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UnstartedPartition {
+    pub partition: TopicPartition,
+    /// `None` if nobody has looked yet.
+    pub start: Option<LatestStart>,
+}
+
+/// Where a partition's log ended when the group subscribed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LatestStart {
+    /// With the partition's epoch, as in [`NewStartOffset`].
+    At(Offset, Option<LeaderEpoch>),
+    /// No leader responded in this epoch. Records of later epochs follow the subscription.
+    EndOf(LeaderEpoch),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

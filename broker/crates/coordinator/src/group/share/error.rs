@@ -47,6 +47,10 @@ pub enum ShareError {
     NoOffsets(String),
     #[error("the partition has just been deleted or created: try again")]
     PartitionChanged,
+    #[error(
+        "the share group is looking up where the partition ended when it subscribed: try again"
+    )]
+    AwaitsStart,
     #[error("the leader of epoch {0} has loaded the share-partition: send requests to that leader")]
     FencedLeader(LeaderEpoch),
     #[error("the share-partition has been loaded, written, reset or deleted since: load it again")]
@@ -65,7 +69,9 @@ impl ShareError {
             Self::FencedMember { .. } => ErrorCode::FencedMemberEpoch,
             Self::Full(_) | Self::MemberMemoryFull => ErrorCode::GroupMaxSizeReached,
             Self::NotEmpty(_) => ErrorCode::NonEmptyGroup,
-            Self::AwaitsMembers | Self::PartitionChanged => ErrorCode::CoordinatorLoadInProgress,
+            Self::AwaitsMembers | Self::AwaitsStart | Self::PartitionChanged => {
+                ErrorCode::CoordinatorLoadInProgress
+            }
             Self::NoOffsets(_) => ErrorCode::UnknownTopicOrPartition,
             Self::FencedLeader(_) => ErrorCode::FencedLeaderEpoch,
             Self::FencedWrite => ErrorCode::FencedStateEpoch,

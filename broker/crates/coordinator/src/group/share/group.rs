@@ -1,21 +1,23 @@
 //! A share group's members and their assignments.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use corelog_collections::DynSort;
-use corelog_protocol::PartitionIndex;
+use corelog_protocol::{PartitionIndex, TopicId};
 use corelog_runtime::Instant;
 use corelog_types::{GroupId, MemberId};
 
 use super::{
-    ShareError, ShareGroupDescription, ShareGroupState, ShareHeartbeat, ShareHeartbeatReply,
-    ShareMember,
+    LatestStart, ShareError, ShareGroupDescription, ShareGroupState, ShareHeartbeat,
+    ShareHeartbeatReply, ShareMember,
 };
 use crate::group::consumer::{Partitions, TopicPartition, Topics};
 
 /// About the memory of a member without its texts and partitions, and of each of its partitions.
 const MEMBER_BYTES: usize = 768;
 const ASSIGNED_PARTITION_BYTES: usize = 48;
+const PENDING_START_BYTES: usize = 96;
 
 #[derive(Debug, Default)]
 pub(crate) struct ShareGroup {
@@ -27,6 +29,8 @@ pub(crate) struct ShareGroup {
     next_deadline: Option<Instant>,
     /// When the group was replayed from the log, which lost its members.
     loaded_at: Option<Instant>,
+    /// The starts that are not stored yet. They are forgotten with the last member.
+    pub(crate) pending_starts: BTreeMap<corelog_types::TopicPartition, LatestStart>,
 }
 
 #[derive(Debug)]
@@ -36,6 +40,8 @@ struct Member {
     sent_epoch: i32,
     /// The version of the topics from which its assignment was computed.
     topics_version: i64,
+    /// The ids of its subscribed topics at its last heartbeat, in the order of their names.
+    topic_ids: Vec<Option<TopicId>>,
     /// It keeps partitions whose next owner has yet to learn of them.
     is_handing_over: bool,
     session_end: Instant,
@@ -98,6 +104,7 @@ impl ShareGroup {
             member_epoch: sent_epoch,
             heartbeat_interval: limits.heartbeat_interval,
             assignment: None,
+            unstarted: Vec::new(),
         };
         let index = self.admit(&heartbeat, limits, now)?;
         if sent_epoch == ShareHeartbeat::LEAVE {
@@ -119,6 +126,8 @@ impl ShareGroup {
             reply.assignment = Some(self.members[index].described.assignment.clone());
         }
         let member = &mut self.members[index];
+        let names = member.described.subscribed_topic_names.iter();
+        member.topic_ids = names.map(|it| Some(topics.get(it)?.id)).collect();
         let max_bytes = member.charged_bytes + limits.free_bytes;
         member.charged_bytes = member.bytes();
         if member.charged_bytes > max_bytes {
@@ -131,8 +140,31 @@ impl ShareGroup {
 
     fn remove(&mut self, index: usize) {
         self.members.remove(index);
+        self.after_removal();
+    }
+
+    fn after_removal(&mut self) {
         self.members.shrink_to_fit();
         self.raise_epoch();
+        if self.members.is_empty() {
+            self.pending_starts.clear();
+        }
+    }
+
+    /// Empty for an unknown member.
+    pub(crate) fn subscription_of(&self, member_id: &MemberId) -> &[String] {
+        let index = self.find(member_id);
+        index.map_or(&[], |it| &self.members[it].described.subscribed_topic_names)
+    }
+
+    /// Whether a member has subscribed to the topic's name before the topic was created, and has not
+    /// sent a heartbeat since.
+    pub(crate) fn predates(&self, name: &str, id: TopicId) -> bool {
+        self.members.iter().any(|member| {
+            let names = &member.described.subscribed_topic_names;
+            let index = names.binary_search_by(|it| it.as_str().cmp(name));
+            index.is_ok_and(|it| member.topic_ids[it] != Some(id))
+        })
     }
 
     /// Returns the index of the heartbeat's member, which is added if it joins.
@@ -251,14 +283,14 @@ impl ShareGroup {
             );
         }
         if self.members.len() < before {
-            self.members.shrink_to_fit();
-            self.raise_epoch();
+            self.after_removal();
         }
         self.next_deadline = self.members.iter().map(|it| it.session_end).min();
     }
 
     pub(crate) fn charged_bytes(&self) -> usize {
-        self.members.iter().map(|it| it.charged_bytes).sum()
+        let members: usize = self.members.iter().map(|it| it.charged_bytes).sum();
+        members + self.pending_starts.len() * PENDING_START_BYTES
     }
 }
 
@@ -276,6 +308,7 @@ impl Member {
             },
             sent_epoch: ShareHeartbeat::JOIN,
             topics_version: 0,
+            topic_ids: Vec::new(),
             is_handing_over: false,
             session_end: now,
             charged_bytes: 0,
@@ -291,6 +324,7 @@ impl Member {
             + member.client_id.len()
             + texts.sum::<usize>()
             + names.capacity() * size_of::<String>()
+            + size_of_val(&*self.topic_ids)
             + member.assignment.len() * ASSIGNED_PARTITION_BYTES
     }
 

@@ -74,7 +74,7 @@ fn fetch_sessions_cannot_take_the_memory_that_locks_need() {
 }
 
 /// Creates the groups `0`, `1` and so on until one is refused, and returns their number.
-async fn fill_coordinator(broker: &Broker) -> usize {
+pub(super) async fn fill_coordinator(broker: &Broker) -> usize {
     for count in 0..100 {
         if broker.reset_group(&count.to_string(), 0).await.is_err() {
             return count;

@@ -8,6 +8,7 @@ mod extracts;
 mod faults;
 mod fetching;
 mod memory;
+mod subscribing;
 
 use std::rc::Rc;
 use std::sync::Arc;
