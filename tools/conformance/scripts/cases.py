@@ -92,7 +92,7 @@ CASES = [
     # jopt-simple takes one dash, but no abbreviations.
     Case("kafka-broker-api-versions -bootstrap-server $ADDRESS", supported_apis),
     Case("kafka-topics -bootstrap-server=$ADDRESS -list -topic shared -command-config $DIR/earliest"),
-    Case(f"{TOPICS} --list --list -exclude-internal=false"),
+    Case(f"{TOPICS} --list --list -exclude-internal=true"),
     Case(f"{TOPICS} --list --topic --describe"),
     Case(f"{TOPICS} --list --topic shared -- --describe"),
     Case(f"{TOPICS} --list --topic shared -topic other", only_exit_code),

@@ -55,6 +55,9 @@ fn the_scripts_work_through_a_kafka_listener_with_tls_and_a_login() {
     assert_eq!(run(&format!("{consume} --property print.key=true")), "b\t2");
     assert_eq!(run(&format!("{consume} --timeout-ms 100")), "");
 
+    let denied = start("kafka-topics --topic orders --delete=false").fail();
+    assert!(denied.1.contains("unexpected value"), "{denied:?}");
+
     let in_seconds =
         "kafka-consumer-groups --group g --reset-offsets --all-topics --to-datetime 1796119200";
     assert!(run(in_seconds).contains("is in 1970"));

@@ -5,10 +5,8 @@ use std::ffi::OsString;
 
 use clap::Command;
 
-use crate::output;
-
 /// Rewrites `words` for the built `command`. A long flag may have one dash, and takes the next word
-/// as its value even if that looks like a flag. A switch may be repeated, and ignores a value.
+/// as its value even if that looks like a flag. A switch may be repeated, and takes the value `true`.
 pub(super) fn for_clap(
     command: &Command,
     mut words: impl Iterator<Item = OsString>,
@@ -51,10 +49,9 @@ pub(super) fn for_clap(
             respelled.push(long);
             continue;
         }
-        if let Some(value) = value {
-            output::print_stderr(format_args!(
-                "corelog: warning: --{name} takes no value, so `{value}` is ignored and the flag applies"
-            ));
+        // Kafka ignores any value, so that `--execute=false` executes. clap refuses it.
+        if let Some(value) = value.filter(|it| *it != "true") {
+            long.extend(["=".into(), OsString::from(value)]);
         }
         if !respelled.contains(&long) {
             respelled.push(long);
