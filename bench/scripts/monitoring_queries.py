@@ -91,7 +91,7 @@ EXPECTED: dict[str, Callable[[Lines], bool]] = {
     "Bytes in": traffic(RECORD_BYTES + 40),
     "Bytes out": traffic(RECORD_BYTES + 40),
     "Lag by group and topic": lambda lines: (
-        lines["billing backlog"] == BACKLOG and lines["shipping orders"] < 15 * RECORDS_PER_SECOND
+        len(lines) == 2 and lines["billing backlog"] == BACKLOG and lines["shipping orders"] < 15 * RECORDS_PER_SECOND
     ),
     "Partitions with the most lag": each(10, 0.8 * BACKLOG / 12, 15 * RECORDS_PER_SECOND),
     "Produce": lambda lines: 0 < lines["kafka p50"] <= lines["kafka p99"] < 2.5,

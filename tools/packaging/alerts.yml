@@ -9,12 +9,19 @@ groups:
         expr: >-
           corelog_findings{impact!="notice",
           kind!~"starting|shard_silent|log_write_failed|partitions_unusable|corrupt_batches|quarantine|disk_full|object_store",
-          kind!~"no_controller|offline|under_min_isr|under_replicated"}
+          kind!~"no_controller|offline|under_min_isr|under_replicated|clock|voter_away|cannot_lead"}
         for: 5m
         annotations:
           summary: >-
             {{ $labels.instance }} has found a problem of the kind {{ $labels.kind }}.
             `corelog cluster describe`, `corelog mirror status` or the console names its cause.
+          runbook: '{{ $labels.runbook }}'
+      - alert: CorelogClusterFinding
+        # The other nodes report these too.
+        expr: max by (job, kind, runbook) (corelog_findings{kind=~"voter_away|cannot_lead"})
+        for: 5m
+        annotations:
+          summary: The cluster has a problem of the kind {{ $labels.kind }}. `corelog cluster describe` names the node.
           runbook: '{{ $labels.runbook }}'
       - alert: CorelogDown
         # `job` is what the scrape is called in prometheus.yml.

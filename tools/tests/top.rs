@@ -22,9 +22,14 @@ fn a_client_that_a_quota_has_silenced_is_named_and_its_name_stays_text() {
     until(|| {
         let screen = String::from_utf8(broker.run(&["top", "--interval=100ms"])).unwrap();
         assert!(!screen.contains('\x1b'), "{screen}");
-        screen.starts_with("produces stand still, 100 % of that for quotas")
-            && screen.contains("a quota has throttled client job\\n\\x1b[2J at 127.0.0.1")
+        screen.contains("a quota has throttled client job\\n\\x1b[2J at 127.0.0.1")
     });
+    let report = broker.run(&["top", "--interval=100ms", "--format=json"]);
+    let report: Value = serde_json::from_slice(&report).unwrap();
+    assert!(
+        report["brokers"][0]["wait_ms"]["quota"].as_f64() >= Some(50.0),
+        "{report}"
+    );
 }
 
 #[test]

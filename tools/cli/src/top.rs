@@ -88,9 +88,9 @@ fn write(traffic: &Traffic, out: &mut TextWriter) -> io::Result<()> {
         "SHARD",
         "MEMORY",
         "DISK",
-        "QUOTA",
         "OTHER",
         "FOLLOWERS",
+        "+ QUOTA",
     ]);
     traffic
         .brokers
@@ -132,21 +132,16 @@ fn broker_row(it: &Broker) -> Vec<String> {
         it.fsync_ms.map_or_else(none, millis),
         rate(it.produces),
     ];
-    let waits = [
-        wait.total,
-        wait.shard,
-        wait.memory,
-        wait.disk,
-        wait.quota,
-        wait.other,
-    ];
-    row.extend(waits.map(|it| if it > 0.0 { millis(it) } else { none() }));
+    let waits = [wait.total, wait.shard, wait.memory, wait.disk, wait.other];
+    let cell = |ms: f64| if ms > 0.0 { millis(ms) } else { none() };
+    row.extend(waits.map(cell));
     let mut followers = Vec::from_iter(&wait.followers);
     followers.sort_by(|a, b| b.1.total_cmp(a.1));
     let followers = followers
         .iter()
         .map(|(id, ms)| format!("{id}: {}", millis(**ms)));
-    row.push(Vec::from_iter(followers).join(", "));
+    let followers = Some(Vec::from_iter(followers).join(", ")).filter(|it| !it.is_empty());
+    row.extend([followers.unwrap_or_else(none), cell(wait.quota)]);
     row
 }
 

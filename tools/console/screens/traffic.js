@@ -88,8 +88,8 @@ function brokerTable(rows) {
     { title: "Shard", kind: "number", cell: (it) => wait(it.wait_ms.shard) },
     { title: "Memory", kind: "number", cell: (it) => wait(it.wait_ms.memory) },
     { title: "Disk", kind: "number", cell: (it) => wait(it.wait_ms.disk) },
-    { title: "Quota", kind: "number", cell: (it) => wait(it.wait_ms.quota) },
     { title: "Other", kind: "number", cell: (it) => wait(it.wait_ms.other) },
     { title: "Followers", cell: followers },
+    { title: "+ Quota", kind: "number", cell: (it) => wait(it.wait_ms.quota) },
   ]);
 }

@@ -66,7 +66,8 @@ impl Router {
 
     /// Asks the leaders, because this broker may have no replica, or one that is behind.
     async fn consumer_lags(&self, max: usize) -> GroupLags {
-        let (committed, left_out) = self.shard.committed_offsets(max).await;
+        let mut lags = GroupLags::default();
+        let committed = self.shard.committed_offsets(max, &mut lags).await;
         let image = self.image();
         let id_of = |at: &CommittedOffset| {
             let topic = image.topic(&at.topic)?;
@@ -81,12 +82,18 @@ impl Router {
         let logs = self.log_offsets_within(queries, SCRAPE_TIMEOUT).await;
         let mut ends = BTreeMap::new();
         ends.extend(ids.into_iter().zip(logs));
-        let mut lags = GroupLags::default();
-        lags.left_out = left_out;
-        for at in &committed {
-            match id_of(at).map(|id| &ends[&id]) {
-                Some(Ok(log)) => lags.add_committed(at, log.end),
-                Some(Err(_)) => lags.unknown += 1,
+        let is_in_sync = |id: TopicPartition| {
+            let partition = image
+                .topic_by_id(id.topic_id)
+                .and_then(|it| it.partition(id.partition));
+            partition.is_some_and(|it| it.in_sync_replicas.contains(&self.broker_id()))
+        };
+        for at in committed {
+            match id_of(&at).map(|id| (id, &ends[&id])) {
+                Some((_, Ok(log))) => lags.add_committed(&at, log.end),
+                // The leader may be slow, or run a version without that call.
+                Some((id, Err(_))) if is_in_sync(id) => lags.of_local_replicas.push(at),
+                Some(_) => lags.unknown += 1,
                 // The topic has been deleted.
                 None => {}
             }
@@ -119,19 +126,26 @@ impl ShardState {
         stats
     }
 
-    /// At most `max` committed offsets of the first groups by name, and the number of the others.
-    pub(super) async fn committed_offsets(&self, max: usize) -> (Vec<CommittedOffset>, usize) {
+    /// At most `max` committed offsets of the first groups by name. `lags` counts the others.
+    pub(super) async fn committed_offsets(
+        &self,
+        max: usize,
+        lags: &mut GroupLags,
+    ) -> Vec<CommittedOffset> {
         let coordinators = self.coordinators.groups().all().into_iter();
         let coordinators = coordinators.filter(|it| max > 0 && it.stats().groups.get() > 0);
         let mut responses: FuturesUnordered<_> = coordinators
-            // A coordinator that is loading or moving is skipped.
             .map(async |coordinator| timeout(SCRAPE_TIMEOUT, coordinator.committed(max)).await)
             .collect();
         let mut groups = BTreeMap::new();
-        let (mut count, mut left_out) = (0, 0);
+        let mut count = 0;
         while let Some(response) = responses.next().await {
-            let Ok(Ok(response)) = response else { continue };
-            left_out += response.left_out;
+            let Ok(Ok(response)) = response else {
+                // It is loading or moving.
+                lags.unknown += 1;
+                continue;
+            };
+            lags.left_out += response.left_out;
             for (group, offsets) in response.groups {
                 count += offsets.len();
                 groups.insert(group, offsets);
@@ -140,7 +154,7 @@ impl ShardState {
                 && let Some((_, offsets)) = groups.pop_last()
             {
                 count -= offsets.len();
-                left_out += offsets.len();
+                lags.left_out += offsets.len();
             }
         }
         let mut committed = Vec::new();
@@ -153,6 +167,6 @@ impl ShardState {
                 offset,
             }));
         }
-        (committed, left_out)
+        committed
     }
 }

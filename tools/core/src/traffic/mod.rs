@@ -57,6 +57,7 @@ pub struct Broker {
 /// The mean wait of a produce to a broker's partitions, in milliseconds.
 #[derive(Default, Serialize)]
 pub struct Waits {
+    /// Without `quota`, which delays only the throttled clients.
     pub total: f64,
     pub shard: f64,
     pub memory: f64,
@@ -197,7 +198,9 @@ impl Broker {
         let mut wait_ms = Waits::default();
         for wait in shards.iter().flat_map(|it| &it.waits) {
             let mean = wait.time_us as f64 / 1e3 / produces as f64;
-            wait_ms.total += mean;
+            if wait.cause != "quota" {
+                wait_ms.total += mean;
+            }
             *match (wait.cause.as_str(), wait.follower) {
                 (_, Some(follower)) => wait_ms.followers.entry(follower.get()).or_default(),
                 ("shard", _) => &mut wait_ms.shard,

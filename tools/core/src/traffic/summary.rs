@@ -16,14 +16,15 @@ const SATURATED: f64 = 0.85;
 const NOTABLE_WAIT: f64 = 0.4;
 /// A hot partition has over half of its topic's bytes, and this many times an even share.
 const HOT_FACTOR: f64 = 1.8;
-/// Producers fill one batch at a time, so fewer bytes say nothing about the spread.
+/// Producers fill one batch at a time, so fewer bytes or records say nothing about the spread.
 const HOT_MIN_BYTES: f64 = 128.0 * 1024.0;
+const HOT_MIN_RECORDS: f64 = 100.0;
 /// The topic of a hot partition has at least this share of the cluster's produced bytes.
 const HOT_TOPIC_SHARE: f64 = 0.1;
 
 #[derive(Debug, Serialize)]
 pub struct Statement {
-    /// A cause of waits (`shard`, `memory`, `disk`, `follower`, `quota` or `other`), `saturated_shard`,
+    /// A cause of waits (`shard`, `memory`, `disk`, `follower` or `other`), `saturated_shard`,
     /// `hot_partition`, `busiest_client` or `throttled_client`.
     pub kind: &'static str,
     /// The broker that is the cause.
@@ -41,15 +42,20 @@ pub(super) fn of(traffic: &Traffic, shards: &Shards) -> Vec<Statement> {
 }
 
 /// The milliseconds that produces wait in each second, by cause and by the broker that has it.
+/// Quotas are left out: one throttled connection would outweigh all other clients.
 type Causes = BTreeMap<(&'static str, Option<i32>), f64>;
 
 fn causes(brokers: &[Broker], shards: &Shards) -> Causes {
     let mut causes = Causes::new();
     for ((leader, _), shard) in shards {
-        for wait in shard.waits.iter().filter(|it| it.time_us > 0) {
-            let mut known = ["shard", "memory", "disk", "follower", "quota"].into_iter();
+        for wait in shard
+            .waits
+            .iter()
+            .filter(|it| it.time_us > 0 && it.cause != "quota")
+        {
+            let mut known = ["shard", "memory", "disk", "follower"].into_iter();
             let kind = known.find(|it| *it == wait.cause).unwrap_or("other");
-            let broker = (kind != "quota").then(|| wait.follower.unwrap_or(*leader).get());
+            let broker = Some(wait.follower.unwrap_or(*leader).get());
             *causes.entry((kind, broker)).or_default() += per_second(wait.time_us, shard) / 1e3;
         }
     }
@@ -104,7 +110,6 @@ fn describe(kind: &str, broker: Option<i32>, brokers: &[Broker]) -> String {
     const OTHER: &str = "a coordinator or a leader change";
     let Some(id) = broker else {
         return match kind {
-            "quota" => "quotas".to_owned(),
             "memory" => "memory, on several brokers".to_owned(),
             "other" => format!("{OTHER}, on several brokers"),
             _ => format!("{kind}s, on several brokers"),
@@ -156,6 +161,7 @@ fn hot_partition(traffic: &Traffic) -> Option<Statement> {
         let is_hot = share > 0.5
             && share * f64::from(topic.partitions) >= HOT_FACTOR
             && busiest.produce_bytes * seconds >= HOT_MIN_BYTES
+            && topic.produce_records * seconds >= HOT_MIN_RECORDS
             && topic.produce_bytes >= HOT_TOPIC_SHARE * all;
         is_hot.then(|| Statement {
             kind: "hot_partition",

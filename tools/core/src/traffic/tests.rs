@@ -45,9 +45,12 @@ fn a_follower_is_blamed_for_its_disk_only_if_its_disk_is_slow() {
 }
 
 #[test]
-fn no_broker_is_blamed_for_a_wait_that_all_have() {
+fn no_broker_is_blamed_for_a_wait_that_all_have_and_a_quota_hides_nothing() {
     assert_eq!(
-        summary([2, 3, 3].map(|ms| shard(1, &[("disk", None, ms), ("shard", None, 1)]))),
+        summary([2, 3, 3].map(|ms| shard(
+            1,
+            &[("disk", None, ms), ("shard", None, 1), ("quota", None, 50)]
+        ))),
         ["a produce waits 3.7 ms, 73 % of that for disks, on several brokers"]
     );
 }
@@ -68,6 +71,7 @@ fn a_partition_is_hot_by_its_share_of_a_topic_on_all_brokers() {
         let (mut shard, mut topic) = (shard(1, &[]), TopicTraffic::default());
         (topic.topic, topic.partitions) = (Some("orders".to_owned()), 6);
         (topic.produce_bytes, topic.busiest_produce_bytes) = (bytes, bytes);
+        topic.produce_records = if partition == 5 { 1 } else { 1000 };
         topic.busiest_partition = PartitionIndex::try_from(partition).ok();
         shard.topics.push(topic);
         shard
@@ -80,6 +84,7 @@ fn a_partition_is_hot_by_its_share_of_a_topic_on_all_brokers() {
     );
     assert!(summary([0, 1, 2].map(|it| part(it, 1 << 20))).is_empty());
     assert!(summary([part(0, 16 << 10)]).is_empty(), "it is one batch");
+    assert!(summary([part(5, 1 << 20)]).is_empty(), "it is one record");
 }
 
 #[test]

@@ -86,6 +86,8 @@ struct Samples {
 impl Samples {
     async fn take(router: &Router, end: Instant) -> Self {
         let (mut samples, mut interval) = (Self::default(), SAMPLE_INTERVAL);
+        // Any one sample may have been preempted.
+        let mut last_took = Duration::ZERO;
         while now() < end {
             // Random, so that the samples do not keep step with a producer's rate.
             let factor = 0.5 + (random_u64() % 1000) as f64 / 1000.0;
@@ -102,7 +104,8 @@ impl Samples {
             };
             let took = router.count_produce_waits(&mut count).await;
             samples.count += 1;
-            interval = SAMPLE_INTERVAL.max(took * INTERVAL_PER_SAMPLE);
+            interval = SAMPLE_INTERVAL.max(took.min(last_took) * INTERVAL_PER_SAMPLE);
+            last_took = took;
         }
         samples
     }

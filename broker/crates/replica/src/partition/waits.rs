@@ -24,6 +24,10 @@ impl Partition {
     #[doc(hidden)]
     pub fn count_waits(&self, count: &mut CountWaits<'_>) {
         let (inner, replica) = (&self.inner, self.inner.replica.borrow());
+        // A follower's writer waits too, but for no produce of this broker.
+        if !replica.leads() {
+            return;
+        }
         if replica.earliest_deadline().is_some() {
             replica.count_waits(log_offsets(&inner.log, replica.durability()), count);
         }

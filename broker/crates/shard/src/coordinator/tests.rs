@@ -333,13 +333,14 @@ fn the_offsets_of_the_first_groups_are_reported_and_the_others_counted() {
         }
         // They are spread over two coordinators.
         for most in [0, 1, 3, GROUPS] {
-            let (committed, omitted) = broker.shard.0.committed_offsets(most).await;
+            let mut lags = corelog_telemetry::metrics::GroupLags::default();
+            let committed = broker.shard.0.committed_offsets(most, &mut lags).await;
             let reported = committed.iter().map(|it| it.group.clone());
             let first: Vec<_> = (0..most).map(|number| group(number).to_string()).collect();
             assert_eq!(reported.collect::<Vec<_>>(), first);
             // With a limit of zero the coordinators are not queried.
             let left_out = if most == 0 { 0 } else { GROUPS - most };
-            assert_eq!(omitted, left_out);
+            assert_eq!(lags.left_out, left_out);
         }
     });
 }

@@ -157,6 +157,8 @@ impl Router {
                     partitions.extend(offsets.iter().map(|it| (it.partition, it.leader_epoch)));
                     groups.push((group, offsets));
                 }
+            } else {
+                lags.unknown += 1;
             }
         }
         let mut logs = self

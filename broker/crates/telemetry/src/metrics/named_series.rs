@@ -120,11 +120,12 @@ impl NamedSeries {
                 partitions[found].fetch_records += of.sent.records;
             }
         }
-        // Only the callers of the released `encode` pass committed offsets this way.
-        for at in shards.iter().flat_map(|shard| &shard.committed) {
+        let local = std::mem::take(&mut groups.of_local_replicas);
+        for at in shards.iter().flat_map(|it| &it.committed).chain(&local) {
             let partitions = topics.get(&*at.topic).map_or(&[][..], |found| found);
-            if let Ok(found) = partitions.binary_search_by_key(&at.partition, |it| it.partition) {
-                groups.add_committed(at, partitions[found].high_watermark);
+            match partitions.binary_search_by_key(&at.partition, |it| it.partition) {
+                Ok(found) => groups.add_committed(at, partitions[found].high_watermark),
+                Err(_) => groups.unknown += 1,
             }
         }
         let mut budget = SeriesBudget {
@@ -212,7 +213,7 @@ impl Collector for NamedSeries {
                 }
             }
         }
-        let help = "Partitions that are missing from the lag of groups, because their leaders did not respond.";
+        let help = "Partitions that are missing from the lag of groups, because their leaders or coordinators did not respond.";
         encoder
             .encode_descriptor(
                 "group_lag_unknown_partitions",

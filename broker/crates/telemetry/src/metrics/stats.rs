@@ -72,9 +72,11 @@ pub(super) type Lags = BTreeMap<String, Vec<(String, PartitionIndex, u64)>>;
 pub struct GroupLags {
     pub consumer: Lags,
     pub share: Lags,
+    /// Offsets whose lag is to be taken from this broker's replicas, on whichever shard.
+    pub of_local_replicas: Vec<CommittedOffset>,
     /// How many partitions were omitted because of the requested limit.
     pub left_out: usize,
-    /// How many were omitted because their leaders did not respond.
+    /// How many were omitted because their leaders did not respond, and the silent coordinators.
     pub unknown: usize,
 }
 
@@ -82,6 +84,7 @@ impl GroupLags {
     pub fn add(&mut self, more: Self) {
         self.consumer.extend(more.consumer);
         self.share.extend(more.share);
+        self.of_local_replicas.extend(more.of_local_replicas);
         self.left_out += more.left_out;
         self.unknown += more.unknown;
     }

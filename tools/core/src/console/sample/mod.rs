@@ -44,6 +44,7 @@ pub struct Sample {
     pub transactions: Transactions,
     /// `None` unless the user may see the state of a `corelog mirror run`.
     pub mirrors: Option<Snapshot>,
+    mirrors_error: Option<ApiError>,
 }
 
 pub fn now() -> i64 {
@@ -123,11 +124,14 @@ impl Sample {
         if let Ok(overview) = &mut cluster {
             overview.ask_nodes(admin).await;
         }
+        let previous_mirrors = previous.and_then(|it| it.mirrors.as_ref());
         let mirrors = match names.contains(&STATE_TOPIC) {
-            true => Snapshot::take(admin, previous.and_then(|it| it.mirrors.as_ref()))
-                .await
-                .ok(),
-            false => None,
+            true => Snapshot::take(admin, previous_mirrors).await.map(Some),
+            false => Ok(None),
+        };
+        let (mirrors, mirrors_error) = match mirrors {
+            Ok(mirrors) => (mirrors, None),
+            Err(error) => (None, Some(error.into())),
         };
         let previous_shards = previous.and_then(|it| it.shards.as_ref().ok());
         Ok(Self {
@@ -142,6 +146,7 @@ impl Sample {
                 .and_then(|it| shards::of(it, previous_shards, seconds)),
             transactions,
             mirrors,
+            mirrors_error,
             topics,
             replicas,
         })
@@ -165,6 +170,7 @@ impl Sample {
             ("groups", self.groups.error.as_ref()),
             ("transactions", self.transactions.error.as_ref()),
             ("shards", self.shards.as_ref().err()),
+            ("mirrors", self.mirrors_error.as_ref()),
         ];
         errors
             .into_iter()
