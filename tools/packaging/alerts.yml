@@ -40,7 +40,7 @@ groups:
         expr: up{job="corelog-console"} == 0
         for: 5m
         annotations:
-          summary: The console does not run or cannot sample the cluster, so lagging groups and stalled mirrors raise no alert.
+          summary: The console does not run, cannot reach the cluster or lacks a right, so lagging groups and stalled mirrors raise no alert.
           runbook: broker/docs/monitoring.md#alerts
       - alert: CorelogDoesNotWrite
         expr: max by (instance) (corelog_log_directory_failed) > 0

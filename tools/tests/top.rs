@@ -35,9 +35,10 @@ fn a_client_that_a_quota_has_silenced_is_named_and_its_name_stays_text() {
 #[test]
 fn a_stalled_follower_is_named_and_its_missing_figures_fail_the_command() {
     let settings = "broker.session.timeout.ms = 120000\nreplica.lag.time.max.ms = 120000";
-    let cluster = Cluster::replicated(3, settings);
+    let mut cluster = Cluster::replicated(3, settings);
+    let brokers = cluster.bootstrap();
     let run = |line: &str| {
-        let mut command = corelog(&["-b", &cluster.bootstrap(), "--format=json"]);
+        let mut command = corelog(&["-b", &brokers, "--format=json"]);
         let output = command.args(line.split(' ')).output().unwrap();
         let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         (output.status.code(), report)
@@ -50,7 +51,7 @@ fn a_stalled_follower_is_named_and_its_missing_figures_fail_the_command() {
     let follower = (1..=3)
         .find(|id| leader != *id && controller != *id)
         .unwrap();
-    let mut producer = Running::start(corelog(&["produce", "orders", "-b", &cluster.bootstrap()]));
+    let mut producer = Running::start(corelog(&["produce", "orders", "-b", &brokers]));
     producer.feed(b"a\n");
     producer.next_line();
 
@@ -63,5 +64,10 @@ fn a_stalled_follower_is_named_and_its_missing_figures_fail_the_command() {
             && (cause["kind"] == "follower" && cause["broker"] == follower)
             && unmeasured.contains(&format!("of broker {follower} has not measured"))
     });
-    cluster.broker(follower).resume();
+
+    cluster.kill(follower);
+    until(|| {
+        let (code, report) = run("top --interval=100ms");
+        code == Some(1) && report["unmeasured"].to_string().contains("is fenced")
+    });
 }

@@ -132,7 +132,7 @@ pub(crate) enum Command {
     /// Show the busiest clients and topics, and what produces wait for.
     ///
     /// On a terminal it measures again and again, until Ctrl-C. Otherwise it measures once, and exits
-    /// with 1 if a shard has not responded. It needs the right to describe the cluster.
+    /// with 1 if a broker is fenced or a shard has not responded. It needs the right to describe the cluster.
     Top(TopArguments),
     /// Dump, verify and repair Corelog or Kafka log files without a broker.
     Log {

@@ -11,7 +11,7 @@ import { html, nothing } from "../view.js";
 
 const NONE = quiet("–");
 /** These statements are about a limit that was reached. The others hold of a healthy cluster too. */
-const WARNINGS = ["saturated_shard", "hot_partition", "throttled_client"];
+const WARNINGS = ["saturated_shard", "hot_partition", "failing_client", "throttled_client"];
 
 export function trafficScreen() {
   const content = loaded(resource("traffic"), ({ summary, unmeasured, clients, topics, brokers }) => [

@@ -12,7 +12,7 @@ use std::rc::{Rc, Weak};
 
 use corelog_protocol::native::ClientTraffic;
 
-pub use table::{ClientTable, Usage};
+pub use table::{ClientTable, Usage, load};
 
 /// The measurements that a shard runs at a time.
 pub const MEASUREMENTS_MAX: usize = 16;

@@ -60,7 +60,7 @@ fields! {
         pub address: Option<String>,
         /// The name and version of its library. Empty if it has not sent them.
         pub software: Option<String>,
-        /// Requests of any API.
+        /// Requests of any API. A connection that closes without one counts as one.
         pub requests: u64,
         /// The bytes of the batches that it has sent, also of rejected ones.
         pub produce_bytes: u64,

@@ -27,8 +27,10 @@ pub(super) async fn start(
 /// What the console cannot see must not look healthy.
 async fn metrics(State(console): State<Arc<Console>>) -> Response {
     let latest = console.sampler.latest();
-    if latest.stale.is_some() {
-        let message = "the console cannot sample the cluster: its page says why\n";
+    let is_denied = (latest.sample.unavailable()).any(|(_, it)| it.status == StatusCode::FORBIDDEN);
+    if latest.stale.is_some() || is_denied {
+        let message =
+            "the console cannot reach the cluster, or lacks a right: its page says which\n";
         return (StatusCode::SERVICE_UNAVAILABLE, message).into_response();
     }
     let found = findings::of(&latest.sample, &latest.history, &console.commands);

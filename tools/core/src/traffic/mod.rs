@@ -36,7 +36,7 @@ pub struct Traffic {
     /// The busiest come first. The last may be the sum of the others.
     pub clients: Vec<Client>,
     pub topics: Vec<Topic>,
-    /// The shards that the figures lack, with the cause.
+    /// The brokers and shards that the figures lack, with the cause.
     pub unmeasured: Vec<String>,
 }
 
@@ -117,7 +117,9 @@ impl Traffic {
         let admin = admin.with_timeouts(duration + GRACE, duration + GRACE);
         async move {
             let (mut shards, mut errors) = (Shards::new(), Vec::new());
-            for (id, measured) in admin.describe_traffic(duration).await? {
+            let (status, measured) =
+                tokio::join!(admin.cluster_status(), admin.describe_traffic(duration));
+            for (id, measured) in measured? {
                 match measured {
                     Ok(traffic) => drop(shards.insert(id, traffic)),
                     Err(error) => errors.push((id, error)),
@@ -127,6 +129,13 @@ impl Traffic {
                 return Err(errors.swap_remove(0).1);
             }
             let mut traffic = Self::of(&shards, duration, limit);
+            let fenced = status
+                .iter()
+                .flat_map(|it| &it.brokers)
+                .filter(|it| it.fenced);
+            let fenced = fenced
+                .map(|it| format!("broker {} is fenced: see `corelog cluster describe`", it.id));
+            traffic.unmeasured.extend(fenced);
             errors.dedup_by_key(|((broker, _), error)| (*broker, is_too_old(error)));
             for ((broker, shard), error) in errors {
                 traffic.unmeasured.push(match is_too_old(&error) {

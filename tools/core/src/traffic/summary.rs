@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use corelog_collections::DynSort;
+use corelog_telemetry::clients::load;
 use indicatif::HumanBytes;
 use serde::Serialize;
 
@@ -21,11 +22,13 @@ const HOT_MIN_BYTES: f64 = 128.0 * 1024.0;
 const HOT_MIN_RECORDS: f64 = 100.0;
 /// The topic of a hot partition has at least this share of the cluster's produced bytes.
 const HOT_TOPIC_SHARE: f64 = 0.1;
+/// A client fails if it gets more errors than this for each request.
+const FAILING: f64 = 0.25;
 
 #[derive(Debug, Serialize)]
 pub struct Statement {
     /// A cause of waits (`shard`, `memory`, `disk`, `follower` or `other`), `saturated_shard`,
-    /// `hot_partition`, `busiest_client` or `throttled_client`.
+    /// `hot_partition`, `busiest_client`, `failing_client` or `throttled_client`.
     pub kind: &'static str,
     /// The broker that is the cause.
     pub broker: Option<i32>,
@@ -37,6 +40,7 @@ pub(super) fn of(traffic: &Traffic, shards: &Shards) -> Vec<Statement> {
     statements.extend(saturated_shard(shards));
     statements.extend(hot_partition(traffic));
     statements.extend(busiest_client(&traffic.clients));
+    statements.extend(failing_client(&traffic.clients));
     statements.extend(throttled_client(traffic));
     statements
 }
@@ -179,7 +183,6 @@ fn hot_partition(traffic: &Traffic) -> Option<Statement> {
     traffic.topics.iter().find_map(hot)
 }
 
-/// The client with the largest share of the bytes or of the requests.
 fn busiest_client(clients: &[Client]) -> Option<Statement> {
     let bytes = |it: &Client| it.produce_bytes + it.fetch_bytes;
     let all_bytes = clients
@@ -192,8 +195,7 @@ fn busiest_client(clients: &[Client]) -> Option<Statement> {
     let named = clients
         .iter()
         .filter(|it| it.user.is_some() && it.requests > 0.0);
-    let weight = |it: &&Client| ((shares(it).0 + shares(it).1) * 1e6) as u64;
-    let client = named.max_by_key(weight)?;
+    let client = named.max_by_key(|it| load(bytes(it), it.requests) as u64)?;
     let (of_bytes, of_requests) = shares(client);
     Some(Statement {
         kind: "busiest_client",
@@ -203,6 +205,22 @@ fn busiest_client(clients: &[Client]) -> Option<Statement> {
             name(client),
             percent(of_bytes),
             percent(of_requests)
+        ),
+    })
+}
+
+fn failing_client(clients: &[Client]) -> Option<Statement> {
+    let failing = clients
+        .iter()
+        .filter(|it| it.user.is_some() && it.errors > FAILING * it.requests);
+    let client = failing.max_by_key(|it| (it.errors * 1e3) as u64)?;
+    Some(Statement {
+        kind: "failing_client",
+        broker: None,
+        what: format!(
+            "{} gets {:.1} errors a second; the metric corelog_request_errors_total names them",
+            name(client),
+            client.errors
         ),
     })
 }

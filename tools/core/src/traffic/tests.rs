@@ -109,3 +109,22 @@ fn rates_of_a_client_add_up_over_shards_that_measured_for_different_times() {
         [(Some("b"), 4.5, Some(1000)), (None, 6.0, Some(1000))]
     );
 }
+
+#[test]
+fn a_flood_of_requests_outweighs_a_few_bytes_and_failures_are_named() {
+    let mut shard = shard(1, &[]);
+    for (name, requests, produce_bytes, errors) in [("tiny", 2, 156, 2), ("poller", 318, 0, 0)] {
+        let mut client = ClientTraffic::default();
+        (client.user, client.address) = (Some("ann".to_owned()), Some("::1".to_owned()));
+        (client.client_id, client.requests) = (Some(name.to_owned()), requests);
+        (client.produce_bytes, client.errors) = (produce_bytes, errors);
+        shard.clients.push(client);
+    }
+    assert_eq!(traffic([shard.clone()], 1).clients[0].requests, 318.0);
+    let summary = summary([shard]);
+    assert_eq!(
+        summary[0],
+        "the busiest is client poller of user ann at ::1: 0 % of the bytes, 99 % of the requests"
+    );
+    assert!(summary[1].starts_with("client tiny of user ann at ::1 gets 2.0 errors a second"));
+}

@@ -24,6 +24,8 @@ pub(crate) struct UsageCounters {
     /// How many of the connection's requests a quota delays, and up to when that is counted.
     throttled: Cell<Option<(u32, Instant)>>,
     software: RefCell<Box<str>>,
+    /// Whether requests were counted before those in `requests`.
+    had_requests: Cell<bool>,
 }
 
 impl UsageCounters {
@@ -31,6 +33,13 @@ impl UsageCounters {
     pub(crate) fn count_batch(&self, bytes: usize) {
         self.produce_batches.increment();
         self.produce_bytes.add(bytes as u64);
+    }
+
+    /// A connection without a request counts as one, so that a flood of them shows.
+    pub(crate) fn count_close(&self) {
+        if !self.had_requests.get() && self.requests.get() == 0 {
+            self.requests.increment();
+        }
     }
 
     /// Counts the connection as throttled until the result is dropped.
@@ -82,6 +91,9 @@ impl Client for Access {
         if usage.throttled.get().is_some() {
             usage.update_throttled(|it| it);
         }
+        usage
+            .had_requests
+            .update(|it| it || usage.requests.get() > 0);
         Usage {
             requests: usage.requests.take(),
             produce_bytes: usage.produce_bytes.take(),

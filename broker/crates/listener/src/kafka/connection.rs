@@ -144,6 +144,7 @@ impl ProtocolConnection for Connection {
     fn close(&self, reason: CloseReason) {
         if !self.flow.is_closing() {
             self.server.record_close(self.peer, &reason);
+            self.access.usage.count_close();
             self.flow.end(reason);
             self.share_sessions.wake_waiting_fetches();
         }

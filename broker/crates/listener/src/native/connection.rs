@@ -384,6 +384,7 @@ impl Connection {
                 .push(Outgoing::new((api, correlation_id), reply, None));
         }
         self.server.record_close(self.peer, &reason);
+        self.access.usage.count_close();
         self.flow.end(reason);
         self.share_sessions.wake_waiting_fetches();
     }

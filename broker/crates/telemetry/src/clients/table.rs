@@ -6,6 +6,14 @@ use std::collections::BTreeMap;
 use corelog_collections::DynSort;
 use corelog_protocol::native::ClientTraffic;
 
+/// A request costs a shard about as much as this many bytes do.
+const BYTES_PER_REQUEST: f64 = 16.0 * 1024.0;
+
+/// One measure for clients that send many bytes and clients that send many requests.
+pub fn load(bytes: f64, requests: f64) -> f64 {
+    bytes + BYTES_PER_REQUEST * requests
+}
+
 /// Keeps the busiest clients by name. It sums the others by user and address, so that an
 /// application which makes up client ids is still found. No traffic is dropped.
 pub struct ClientTable {
@@ -57,17 +65,18 @@ usage!(
 );
 
 impl Usage {
-    fn bytes(&self) -> u64 {
-        self.produce_bytes.saturating_add(self.fetch_bytes)
-    }
-
-    /// In millionths. A client can stand out by its bytes, its requests, its errors or its throttling.
+    /// In millionths. A client can stand out by its load, its errors or its throttling.
     fn share_of(&self, total: &Self) -> u64 {
-        let share = |part, whole: u64| (part as f64 / whole.max(1) as f64).min(1.0);
-        let sum = share(self.bytes(), total.bytes())
-            + share(self.requests, total.requests)
-            + share(self.errors, total.requests)
-            + share(self.throttled_us, total.throttled_us);
+        let share = |part: f64, whole: f64| (part / whole.max(1.0)).min(1.0);
+        let load_of = |it: &Self| {
+            load(
+                it.produce_bytes as f64 + it.fetch_bytes as f64,
+                it.requests as f64,
+            )
+        };
+        let sum = share(load_of(self), load_of(total))
+            + share(self.errors as f64, total.requests as f64)
+            + share(self.throttled_us as f64, total.throttled_us as f64);
         (sum * 1e6) as u64
     }
 }
