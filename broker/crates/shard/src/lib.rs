@@ -2,8 +2,8 @@
 //!
 //! A shard is one thread of the broker, with its own partitions, log, journal, buffers, metrics and
 //! connections. Its state is `Rc` and `Cell`. Other threads reach it only through the mesh
-//! ([`message::ShardMessage`]), and it sends them requests through bounded forwarders
-//! (`forwarder::Forwarder`).
+//! ([`threads::message::ShardMessage`]), and it sends them requests through bounded forwarders
+//! (`threads::forwarder::Forwarder`).
 //!
 //! Listeners hold a [`Router`]. A partition's shard follows from its slot and the shard count
 //! ([`corelog_metadata::shard_of`]). When the slot changes, the owner moves it (`shard_moves`).
@@ -12,96 +12,46 @@
 //! (`apply`), and only then acknowledges the image. A client that has created a topic therefore
 //! finds it on every shard. Files are removed in the background (`removals`).
 
-mod apply;
-mod backfill;
-mod backpressure;
-mod batch_repair;
 pub mod canary;
-mod cluster;
-mod compaction;
 mod connection_limit;
-mod connection_migration;
-mod coordinator;
-mod coordinator_log;
-mod coordinators;
-mod corrupt_copies;
-mod deferred_opens;
+mod coordination;
 mod fetch;
-mod follower_fetch;
-mod forwarder;
-#[cfg(test)]
-mod forwarder_tests;
-mod forwarders;
-mod group_topics;
-mod groups;
-mod health;
-mod housekeeping;
-#[cfg(test)]
-mod image_tests;
-mod imported_epochs;
-mod isr_changes;
-mod leader_transfers;
-mod leadership;
-mod load_report;
-mod log_reports;
-mod mesh;
-mod message;
-mod metadata_cache;
+mod images;
+mod leaders;
+mod maintenance;
 pub mod observer;
-mod outdated;
-mod ownership;
-#[cfg(test)]
-mod ownership_tests;
-mod partition_requests;
 mod peers;
-mod produce_forwarding;
-mod produce_routing;
-mod producer_ids;
-mod quarantine;
-mod removals;
-mod replica_logs;
-mod replica_repair;
+mod repair;
 mod replicas;
-mod retention_interval;
-mod roles;
-mod router;
-#[cfg(test)]
-mod router_tests;
-mod scrub;
-mod sent;
-mod serve;
+mod reports;
+mod routing;
 mod shard_moves;
 pub mod share;
-mod snapshot;
-mod split_request;
 mod started_task;
 mod state;
-mod stats;
 mod storage;
 #[doc(hidden)]
 pub mod testing;
-mod tiering;
-mod tombstone_retention;
-mod transactions;
+mod threads;
 
-pub use backpressure::Backpressure;
 pub use connection_limit::{ConnectionLimit, ConnectionPermit};
+pub use coordination::groups::OffsetsTopicOptions;
 pub use fetch::{FetchParams, FetchSession, RereadError, Reservation};
-pub use follower_fetch::Reader;
-pub use groups::OffsetsTopicOptions;
-pub use health::ShardHealth;
-pub use mesh::metadata_mesh_index;
-pub use message::{
+pub use images::metadata_cache::LocalImage;
+pub use leaders::outdated::UnprovenLeaderships;
+pub use reports::health::ShardHealth;
+pub use reports::replica_logs::ReplicaLogs;
+pub use routing::backpressure::Backpressure;
+pub use routing::follower_fetch::Reader;
+pub use routing::partition_requests::OffsetLookup;
+pub use routing::produce_routing::ProduceRouting;
+pub use routing::router::Router;
+pub use state::ShardParts;
+pub use threads::mesh::metadata_mesh_index;
+pub use threads::message::{
     ConnectionState, ListenerKind, MigratedConnection, ShardMessage, StopPhase, StopReply,
 };
-pub use metadata_cache::LocalImage;
-pub use outdated::UnprovenLeaderships;
-pub use partition_requests::OffsetLookup;
-pub use produce_routing::ProduceRouting;
-pub use replica_logs::ReplicaLogs;
-pub use router::Router;
-pub use serve::StopRequest;
-pub use state::ShardParts;
+pub use threads::serve::StopRequest;
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -113,7 +63,7 @@ use corelog_runtime::latest::Subscriber;
 use corelog_runtime::{Progress, queue, spawn};
 use futures_util::future::LocalBoxFuture;
 
-use apply::StartupContext;
+use images::apply::StartupContext;
 use state::ShardState;
 
 /// The handle through which the broker starts and stops a shard.
@@ -162,12 +112,16 @@ impl Shard {
 
     /// Starts the log cleaner, which sleeps for `backoff` when it has no work.
     pub fn compact_logs(&self, backoff: Duration) {
-        spawn(compaction::compact_logs(Rc::clone(&self.0), backoff)).detach();
+        spawn(maintenance::compaction::compact_logs(
+            Rc::clone(&self.0),
+            backoff,
+        ))
+        .detach();
     }
 
     /// Starts the scrub, which checks each segment once per `interval`.
     pub fn scrub_logs(&self, interval: Duration) {
-        spawn(scrub::scrub_logs(Rc::clone(&self.0), interval)).detach();
+        spawn(repair::scrub::scrub_logs(Rc::clone(&self.0), interval)).detach();
     }
 
     /// Starts the housekeeping task, which visits each partition once per `interval` until the logs
@@ -179,9 +133,15 @@ impl Shard {
     /// Starts serving mesh messages. Returns the queue of shutdown requests.
     pub fn serve(&self) -> queue::Receiver<StopRequest> {
         let (stops, stop_requests) = queue::bounded(1);
-        spawn(serve::serve(Rc::clone(&self.0), stops)).detach();
-        spawn(transactions::serve_verifications(self.router())).detach();
-        spawn(leader_transfers::run_leader_transfers(Rc::clone(&self.0))).detach();
+        spawn(threads::serve::serve(Rc::clone(&self.0), stops)).detach();
+        spawn(coordination::transactions::serve_verifications(
+            self.router(),
+        ))
+        .detach();
+        spawn(leaders::leader_transfers::run_leader_transfers(Rc::clone(
+            &self.0,
+        )))
+        .detach();
         spawn(shard_moves::move_partitions(self.router())).detach();
         spawn(fetch::report_expired_leases(Rc::clone(&self.0))).detach();
         stop_requests

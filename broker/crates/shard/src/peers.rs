@@ -20,16 +20,16 @@ use corelog_runtime::tls::TlsContext;
 use corelog_types::TopicPartition;
 use serde::Deserialize;
 
-use super::backfill::{CompareOffsets, backfill_logs};
-use super::batch_repair::{ReadBatches, repair_batches};
-use super::isr_changes::propose_changes;
-use super::log_reports::report_logs;
-use super::message::ShardMessage;
-use super::produce_forwarding::ForwardProduces;
-use super::replica_repair::repair_replicas;
 use super::state::ShardState;
-use super::tiering::ReadHistory;
-use super::{Router, Shard, share, transactions};
+use crate::leaders::isr_changes::propose_changes;
+use crate::leaders::log_reports::report_logs;
+use crate::maintenance::tiering::ReadHistory;
+use crate::repair::backfill::{CompareOffsets, backfill_logs};
+use crate::repair::batch_repair::{ReadBatches, repair_batches};
+use crate::repair::replica_repair::repair_replicas;
+use crate::routing::produce_forwarding::ForwardProduces;
+use crate::threads::message::ShardMessage;
+use crate::{Router, Shard, coordination::transactions, share};
 
 /// A shard's connections to other brokers.
 #[derive(Default)]

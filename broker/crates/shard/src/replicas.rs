@@ -14,11 +14,11 @@ use corelog_runtime::{Instant, Permit, Semaphore};
 use corelog_types::{ApiError, QuorumConfirmations, TopicPartition};
 use futures_util::{StreamExt, stream};
 
-use super::deferred_opens::DeferredOpens;
-use super::imported_epochs::ImportedEpochs;
-use super::leader_transfers::LeaderTransfers;
-use super::metadata_cache::LocalImage;
-use super::removals::Removals;
+use crate::images::deferred_opens::DeferredOpens;
+use crate::images::imported_epochs::ImportedEpochs;
+use crate::images::metadata_cache::LocalImage;
+use crate::images::removals::Removals;
+use crate::leaders::leader_transfers::LeaderTransfers;
 
 #[derive(Clone)]
 pub(super) enum PartitionSlot {

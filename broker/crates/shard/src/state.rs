@@ -17,24 +17,24 @@ use corelog_telemetry::clients::Clients;
 use corelog_telemetry::metrics::ShardMetrics;
 use corelog_types::TopicPartition;
 
-use super::backfill::Backfills;
-use super::coordinators::ShardCoordinators;
 use super::fetch::FetchSessions;
-use super::groups::{GroupCoordinators, OffsetsTopicOptions};
-use super::housekeeping::Housekeeping;
-use super::mesh::ShardMesh;
-use super::message::ShardMessage;
-use super::metadata_cache::{LocalImage, MetadataCache};
-use super::ownership::ShardOwnership;
 use super::peers::PeerBrokers;
-use super::produce_forwarding::ProduceForwarding;
 use super::replicas::Replicas;
-use super::scrub::ScrubStats;
 use super::shard_moves::ShardMoves;
 use super::share::ShareGroups;
 use super::storage::ShardStorage;
-use super::tiering::Tiering;
-use super::transactions::TransactionCoordinators;
+use crate::coordination::coordinators::ShardCoordinators;
+use crate::coordination::groups::{GroupCoordinators, OffsetsTopicOptions};
+use crate::coordination::transactions::TransactionCoordinators;
+use crate::images::metadata_cache::{LocalImage, MetadataCache};
+use crate::images::ownership::ShardOwnership;
+use crate::maintenance::housekeeping::Housekeeping;
+use crate::maintenance::tiering::Tiering;
+use crate::repair::backfill::Backfills;
+use crate::repair::scrub::ScrubStats;
+use crate::routing::produce_forwarding::ProduceForwarding;
+use crate::threads::mesh::ShardMesh;
+use crate::threads::message::ShardMessage;
 
 pub(crate) struct ShardState {
     ownership: ShardOwnership,

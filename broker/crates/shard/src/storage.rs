@@ -6,7 +6,7 @@ use std::rc::Rc;
 use corelog_log::ShardLog;
 use corelog_runtime::BufferPool;
 
-use super::quarantine::QuarantineListing;
+use crate::repair::quarantine::QuarantineListing;
 
 pub(super) struct ShardStorage {
     log: ShardLog,

@@ -3,7 +3,7 @@
 //! A transactional id maps to one partition of `__transaction_state`, and a [`Coordinator`] holds
 //! the ids of one such partition. Its inputs are commands, the time and producer ids; its outputs
 //! are records, responses and markers. Transitions take effect in memory at once, so there are no
-//! pending states. Instead the caller (`shard/transactions`) holds back responses and markers until
+//! pending states. Instead the caller (`shard/coordination/transactions`) holds back responses and markers until
 //! the records are durable, and discards the state machine if the append fails.
 //!
 //! ```text

@@ -10,7 +10,7 @@ use corelog_replica::partition::{FetchOutcome, PartitionOffsets, next_offset};
 use corelog_types::TopicPartition;
 
 use super::reports::Report;
-use crate::follower_fetch::PreferredReplica;
+use crate::routing::follower_fetch::PreferredReplica;
 
 /// A slot and its generation, so that a late report cannot reach the slot's next partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -20,8 +20,8 @@ use futures_util::future::{LocalBoxFuture, join_all};
 use super::SessionId;
 use super::entries::EntryKey;
 use super::reports::{Reporter, Reports};
-use crate::serve::local_partition;
 use crate::state::ShardState;
+use crate::threads::serve::local_partition;
 
 /// How many partitions one fetch reads from a shard's disk at a time.
 const MAX_CONCURRENT_READS: usize = 16;

@@ -10,7 +10,7 @@ use corelog_replica::partition::ReadFrom;
 use super::entries::Entry;
 use super::handles::{EntryRead, ReadOptions, ShardRead};
 use super::spares::FetchSpares;
-use crate::follower_fetch::PreferredReplica;
+use crate::routing::follower_fetch::PreferredReplica;
 
 /// A shard may return twice the reported bytes of a partition, and this much more.
 const SLACK_BYTES: usize = 16 << 10;

@@ -13,8 +13,8 @@ use corelog_runtime::{now, remote, sleep, spawn, timeout};
 use corelog_types::{ApiError, TopicPartition};
 use futures_util::future::LocalBoxFuture;
 
-use crate::serve::local_partition;
 use crate::state::ShardState;
+use crate::threads::serve::local_partition;
 use crate::{Router, ShardMessage};
 
 /// The longest wait for memory, the disk or the object store. Clients give up a request after as long.

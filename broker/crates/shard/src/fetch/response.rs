@@ -18,9 +18,9 @@ use super::entries::Entry;
 use super::handles::{EntryResult, ReadOptions, ShardRead};
 use super::plan::{Plan, PlannedRead};
 use super::session::FetchSession;
-use crate::backpressure::with_route_hint;
-use crate::follower_fetch::PreferredReplica;
-use crate::router::{PartitionLocation, not_leader_outcome};
+use crate::routing::backpressure::with_route_hint;
+use crate::routing::follower_fetch::PreferredReplica;
+use crate::routing::router::{PartitionLocation, not_leader_outcome};
 
 pub(super) struct Response {
     /// The slot and outcome of each listed entry, in the order in which they are served.

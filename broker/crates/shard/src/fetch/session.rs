@@ -20,8 +20,8 @@ use super::reports::Reports;
 use super::response::Response;
 use super::spares::FetchSpares;
 use super::{BYTES_PER_PARTITION, SessionId};
-use crate::forwarder::Forwarded;
 use crate::shard_moves::MOVE_WAIT;
+use crate::threads::forwarder::Forwarded;
 use crate::{Reader, Router, ShardMessage};
 
 /// A session of this size counts as a part of its connection, and needs no reservation.

@@ -9,7 +9,7 @@ use corelog_protocol::LeaderEpoch;
 use corelog_types::TopicPartition;
 
 use crate::Router;
-use crate::transactions::SeenTokens;
+use crate::coordination::transactions::SeenTokens;
 
 /// What the old shard knows of partitions whose logs only the new shard's checkpoint lists.
 #[derive(Debug)]

@@ -12,8 +12,8 @@ use corelog_types::TopicPartition;
 use futures_util::future::join_all;
 
 use super::arriving::Arrival;
-use crate::forwarder::Forwarded;
 use crate::state::ShardState;
+use crate::threads::forwarder::Forwarded;
 use crate::{Router, ShardMessage};
 
 /// How often held produces are checked for their timeouts.

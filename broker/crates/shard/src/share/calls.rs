@@ -28,8 +28,8 @@ use super::dead_letters::AppendDeadLetters;
 use super::lag::ListLogOffsets;
 use super::message;
 use crate::Router;
-use crate::coordinator_log::{CoordinatorLocation, unavailable};
-use crate::transactions::{RemoteError, unreachable_broker};
+use crate::coordination::coordinator_log::{CoordinatorLocation, unavailable};
+use crate::coordination::transactions::{RemoteError, unreachable_broker};
 
 pub(crate) const CALL_KINDS: RangeInclusive<u16> = LoadShareState::KIND..=AppendDeadLetters::KIND;
 
@@ -270,7 +270,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::transactions::assert_kept;
+    use crate::coordination::transactions::assert_kept;
 
     /// A failure here means that brokers of different versions can no longer interoperate.
     #[test]

@@ -14,8 +14,8 @@ use futures_util::future::LocalBoxFuture;
 use serde::{Deserialize, Serialize};
 
 use crate::Router;
-use crate::stats::SCRAPE_TIMEOUT;
-use crate::transactions::RemoteError;
+use crate::coordination::transactions::RemoteError;
+use crate::reports::stats::SCRAPE_TIMEOUT;
 
 /// A partition's log, as its confirmed leader reports it.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

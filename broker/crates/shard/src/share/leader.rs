@@ -25,7 +25,7 @@ use super::metrics::{Warning, log_warning};
 use super::reports::{Report, SessionHandle};
 use super::storing::Writes;
 use crate::Router;
-use crate::router::PartitionLocation;
+use crate::routing::router::PartitionLocation;
 
 /// About the memory of a share-partition with its two tasks, without its runs.
 const BASE_BYTES: usize = 4 << 10;

@@ -19,9 +19,9 @@ use super::acknowledge::{AcknowledgeRequest, AcknowledgeResults};
 use super::acquire::{AcquireRequest, AcquireResponse, AcquireResult};
 use super::calls::{CommandResults, Commands};
 use super::reports::SessionHandle;
-use crate::coordinator_log::contiguous;
-use crate::forwarder::Forwarded;
+use crate::coordination::coordinator_log::contiguous;
 use crate::state::ShardState;
+use crate::threads::forwarder::Forwarded;
 use crate::{Router, ShardMessage};
 
 /// Boxed, because every queue slot is as large as the largest message.

@@ -10,7 +10,7 @@ use corelog_replica::partition::FetchedData;
 use corelog_runtime::unix_millis;
 use corelog_types::ApiError;
 
-use crate::coordinator_log::contiguous;
+use crate::coordination::coordinator_log::contiguous;
 use crate::share::leader::SharePartitionLeader;
 use crate::share::metrics::Warning;
 

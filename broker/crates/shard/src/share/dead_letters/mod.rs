@@ -23,8 +23,8 @@ use super::batches::Batches;
 use super::leader::SharePartitionLeader;
 use super::metrics::Warning;
 use crate::Router;
+use crate::coordination::transactions::{RemoteError, unreachable_broker};
 use crate::fetch::redirect_if_corrupt;
-use crate::transactions::{RemoteError, unreachable_broker};
 use batch::{DeadLetterBatch, FULL_BYTES};
 
 const TOPIC_SETTING: &str = "errors.deadletterqueue.group.enable";

@@ -4,7 +4,7 @@ use corelog_protocol::record::split_batches;
 use corelog_runtime::random_u64;
 
 use super::*;
-use crate::coordinator_log::contiguous;
+use crate::coordination::coordinator_log::contiguous;
 
 const JOB_BYTES: usize = 200;
 

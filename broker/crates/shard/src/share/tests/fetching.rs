@@ -4,7 +4,7 @@ use corelog_protocol::record::split_batches;
 use corelog_types::ApiError;
 
 use super::*;
-use crate::coordinator_log::contiguous;
+use crate::coordination::coordinator_log::contiguous;
 
 #[test]
 fn a_response_has_the_batches_of_its_records_and_no_others() {

@@ -35,7 +35,7 @@ use corelog_types::{GroupId, TopicPartition};
 use futures_util::future::{join, join_all};
 
 use super::{ShareFetchParams, ShareOutcome, ShareSession};
-use crate::coordinator_log::append_of;
+use crate::coordination::coordinator_log::append_of;
 use crate::testing::one_topic::{BROKER, INCARNATION, OneTopic};
 use crate::{OffsetsTopicOptions, Router, Shard, ShardMessage, ShardParts};
 
