@@ -9,7 +9,7 @@ use super::KafkaClient;
 use super::client::metadata_of;
 use super::migration::until_migrated;
 use super::share_member::{ACCEPT, Acknowledgement, RELEASE, RENEW, SETTINGS, ShareMember, reset};
-use crate::harness::{BrokerProcess, Connect, NewTopicBuilder, batch_of, until};
+use crate::harness::{BrokerProcess, Cluster, Connect, NewTopicBuilder, batch_of, until};
 
 const GROUP: &str = "workers";
 const TOPIC: &str = "jobs";
@@ -354,4 +354,41 @@ fn a_new_group_gets_all_records_from_its_subscription_on_although_it_cannot_fetc
             [(offset, offset, 1)]
         );
     }
+}
+
+/// The leader could take records meanwhile, which a start that is looked up later would skip.
+#[test]
+fn a_subscription_is_refused_while_a_leader_is_silent() {
+    let cluster = Cluster::start(3, "broker.session.timeout.ms = 120000");
+    cluster
+        .broker(1)
+        .connect()
+        .create_topic(NewTopicBuilder::new(TOPIC, 3));
+    let subscribe = |broker, topic| {
+        let request = ShareGroupHeartbeatRequest {
+            group_id: GROUP,
+            member_id: "a",
+            subscribed_topic_names: Some(vec![topic]),
+            ..Default::default()
+        };
+        let mut client = KafkaClient::connect(cluster.broker(broker).kafka());
+        let body = client.ask(KafkaApi::ShareGroupHeartbeat, 1, &request);
+        ShareGroupHeartbeatResponse::decode(&body, 1)
+            .unwrap()
+            .error_code
+    };
+    let mut coordinator = None;
+    until(|| {
+        let groups = vec![GROUP.to_owned()];
+        let _: native::FindCoordinatorResponse =
+            (cluster.broker(1).connect()).ask(&native::FindCoordinatorRequest { groups });
+        coordinator = (1..=3).find(|id| subscribe(*id, "missing") == 0);
+        coordinator.is_some()
+    });
+    let coordinator = coordinator.unwrap();
+    let silent = cluster.broker(coordinator % 3 + 1);
+    silent.pause();
+    assert_ne!(subscribe(coordinator, TOPIC), 0);
+    silent.resume();
+    until(|| subscribe(coordinator, TOPIC) == 0);
 }

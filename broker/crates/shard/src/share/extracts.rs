@@ -71,6 +71,7 @@ impl Extracts {
         }
         let ranges = Vec::from_iter(acquired.ranges.iter().map(|it| it.offsets.clone()));
         let (mut out, mut compressible) = (Vec::new(), MAX_RECOMPRESSED_BYTES);
+        let mut decompressible = MAX_DECOMPRESSED_BYTES;
         for (offsets, location) in read {
             let ranges = &ranges[ranges.partition_point(|it| it.end <= offsets.start)..];
             let ranges = &ranges[..ranges.partition_point(|it| it.start < offsets.end)];
@@ -84,9 +85,14 @@ impl Extracts {
             };
             let is_written = location.bytes.len() >= MIN_BATCH_BYTES
                 && !is_whole(first)
-                && self.with_batch(data, offsets.end, location, memory, &mut |it| {
-                    write(it).is_ok()
-                });
+                && self.with_batch(
+                    data,
+                    offsets.end,
+                    location,
+                    memory,
+                    &mut decompressible,
+                    &mut |it| write(it).is_ok(),
+                );
             if !is_written {
                 if out.len() + location.bytes.len() > data.len() / 2 {
                     return None;
@@ -106,10 +112,11 @@ impl Extracts {
         end: Offset,
         location: &Location,
         memory: &ShareMemory,
+        decompressible: &mut usize,
         write: &mut dyn FnMut(&IndexedBatch) -> bool,
     ) -> bool {
         let room = memory.room_for_indexed_batches();
-        let limit = room.min(MAX_DECOMPRESSED_BYTES);
+        let limit = room.min(*decompressible);
         let known = self.0.get(&end).filter(|it| it.crc == location.crc);
         let least_limit = match known.map(|it| &it.batch) {
             Some(Ok(batch)) => return write(batch),
@@ -124,6 +131,9 @@ impl Extracts {
         let mut bytes = Vec::with_capacity(location.bytes.len());
         copy(data, &location.bytes, &mut bytes);
         let batch = IndexedBatch::new(&bytes, limit as u32).ok();
+        if location.is_compressed {
+            *decompressible -= batch.as_ref().map_or(limit, |it| it.capacity().min(limit));
+        }
         let is_written = batch.as_ref().is_some_and(write);
         let batch = batch.filter(|it| ENTRY_BYTES + it.capacity() <= room);
         let bytes = ENTRY_BYTES + batch.as_ref().map_or(0, IndexedBatch::capacity);

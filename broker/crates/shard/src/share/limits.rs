@@ -113,8 +113,9 @@ impl ShareMemory {
     }
 
     /// Indexed batches and extracts are optional, so they only use memory while little is in use.
+    /// They leave some even if the sessions later take their half.
     pub(super) fn room_for_indexed_batches(&self) -> usize {
-        (self.limit() / 4).saturating_sub(self.used())
+        (self.limit() / 5).saturating_sub(self.used())
     }
 
     pub(super) fn room_for_extracts(&self) -> usize {

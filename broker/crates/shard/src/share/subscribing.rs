@@ -9,6 +9,7 @@ use corelog_coordinator::group::coordinator::Command;
 use corelog_coordinator::group::share::{
     LatestStart, ShareCommand, ShareHeartbeatReply, UnstartedPartition,
 };
+use corelog_protocol::ErrorCode;
 use corelog_runtime::{Instant, now, sleep};
 use corelog_types::{ApiError, GroupId};
 use futures_util::future::LocalBoxFuture;
@@ -42,8 +43,13 @@ impl Router {
             while self.look_up_starts(&group, &mut partitions, deadline).await && is_new {
                 sleep(RETRY_BACKOFF).await;
             }
+            let is_complete = partitions.iter().all(|it| it.start.is_some());
             let command = Command::Share(ShareCommand::Start(partitions));
             match self.group(group, command, Duration::ZERO).await.result {
+                Ok(_) if !is_complete && names_topics => Err(ApiError::new(
+                    ErrorCode::CoordinatorLoadInProgress,
+                    "a partition's leader has not told where its log ends: try again",
+                )),
                 Err(error) if is_new && names_topics => Err(error),
                 _ => Ok(()),
             }
@@ -75,16 +81,22 @@ impl Router {
                     *start = Some(LatestStart::At(end, Some(log.leader_epoch)));
                 }
                 (Err(error), Some((_, state))) => {
-                    start.get_or_insert(LatestStart::EndOf(state.leader_epoch));
-                    match has_time && self.shard.leader_of(&image, id).is_some() {
-                        true => asks_again = true,
-                        false => (self.shard.share_groups).warn(
+                    // A leader that is only silent may take records in this very epoch.
+                    let is_served = self.shard.leader_of(&image, id).is_some()
+                        && error.code != ErrorCode::KafkaStorageError;
+                    if !is_served {
+                        start.get_or_insert(LatestStart::EndOf(state.leader_epoch));
+                    }
+                    if is_served && has_time {
+                        asks_again = true;
+                    } else {
+                        (self.shard.share_groups).warn(
                             self,
                             group,
                             id,
                             Warning::Unavailable,
                             &error,
-                        ),
+                        );
                     }
                 }
                 (Err(_), None) => {}

@@ -258,9 +258,10 @@ fn start(
     partitions: &[UnstartedPartition],
     scope: &mut GroupContext<'_>,
 ) -> Result<(), ShareError> {
-    // The members have left meanwhile, and the offsets may have been deleted on purpose.
+    // The members have left meanwhile, and the offsets may have been deleted on purpose. Or the
+    // coordinator has loaded its state again, and the member must join again.
     if group.state() == ShareGroupState::Empty {
-        return Ok(());
+        return Err(ShareError::AwaitsStart);
     }
     for &UnstartedPartition { partition, start } in partitions {
         let name = topic_name(partition, scope.context.topics);

@@ -92,7 +92,7 @@ pub struct UnstartedPartition {
 pub enum LatestStart {
     /// With the partition's epoch, as in [`NewStartOffset`].
     At(Offset, Option<LeaderEpoch>),
-    /// No leader responded in this epoch. Records of later epochs follow the subscription.
+    /// The partition was not served in this epoch. Records of later epochs follow the subscription.
     EndOf(LeaderEpoch),
 }
 

@@ -113,3 +113,16 @@ fn a_subscription_whose_start_finds_no_memory_is_refused() {
         );
     });
 }
+
+#[test]
+fn a_subscription_that_the_coordinator_has_forgotten_is_not_confirmed() {
+    simulate_new_group(async |broker| {
+        let joined = join_group(broker).await;
+        // Its session ends, as it would if the coordinator loaded its state again.
+        sleep(120 * SECOND).await;
+        assert_eq!(
+            start(broker, joined).await,
+            Err(ErrorCode::CoordinatorLoadInProgress)
+        );
+    });
+}
