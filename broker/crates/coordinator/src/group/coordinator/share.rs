@@ -202,6 +202,8 @@ fn execute(
                 return Err(ShareError::NoOffsets(topic));
             }
             delete_offsets(offsets, Some(&topic), scope);
+            let pending = &mut group.pending_starts;
+            pending.retain(|it, _| topic_name(*it, topics).is_ok_and(|name| name != topic));
             let is_complete = !offsets.has_topic(&topic);
             ShareResponse::OffsetsDeleted { is_complete }
         }

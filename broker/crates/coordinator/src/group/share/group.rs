@@ -29,7 +29,7 @@ pub(crate) struct ShareGroup {
     next_deadline: Option<Instant>,
     /// When the group was replayed from the log, which lost its members.
     loaded_at: Option<Instant>,
-    /// The starts that are not stored yet. They are forgotten with the last member.
+    /// The starts that are not stored yet. They outlast the members, as stored ones do.
     pub(crate) pending_starts: BTreeMap<corelog_types::TopicPartition, LatestStart>,
 }
 
@@ -146,9 +146,6 @@ impl ShareGroup {
     fn after_removal(&mut self) {
         self.members.shrink_to_fit();
         self.raise_epoch();
-        if self.members.is_empty() {
-            self.pending_starts.clear();
-        }
     }
 
     /// Empty for an unknown member.

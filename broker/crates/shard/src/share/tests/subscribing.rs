@@ -70,7 +70,8 @@ fn a_partition_that_is_offline_at_the_subscription_starts_where_it_went_offline(
         heartbeat(broker).await;
         assert!(began.elapsed() < SECOND);
         broker.set_led(FIRST, true).await;
-        sleep(2 * SECOND).await;
+        // The member's session ends meanwhile.
+        sleep(120 * SECOND).await;
         broker.produce(FIRST, 2).await;
         let mut member = broker.member(&[FIRST]);
         assert_eq!(member.fetch(10, SECOND).await, []);
