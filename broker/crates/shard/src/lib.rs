@@ -8,9 +8,19 @@
 //! Listeners hold a [`Router`]. A partition's shard follows from its slot and the shard count
 //! ([`corelog_metadata::shard_of`]). When the slot changes, the owner moves it (`shard_moves`).
 //!
-//! For each metadata image the shard updates its partitions' roles (`roles`), opens partitions
-//! (`apply`), and only then acknowledges the image. A client that has created a topic therefore
-//! finds it on every shard. Files are removed in the background (`removals`).
+//! For each metadata image the shard updates its partitions' roles, opens partitions, and only then
+//! acknowledges the image. A client that has created a topic therefore finds it on every shard.
+//! Files are removed in the background.
+//!
+//! | modules | job |
+//! |---|---|
+//! | `routing`, `fetch`, `share` | requests for partitions |
+//! | `coordination` | group and transaction coordinators |
+//! | `images`, `shard_moves` | opening, moving and removing replicas |
+//! | `leaders` | leases, ISR changes, transfers and elections |
+//! | `repair`, `maintenance` | background work on logs |
+//! | `threads`, `peers` | messages to this broker's other threads, and to other brokers |
+//! | `reports` | health, load and metrics |
 
 pub mod canary;
 mod connection_limit;
