@@ -13,25 +13,29 @@ use corelog_protocol::native::{
 use corelog_protocol::{PartitionIndex, TopicId};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Connect, NewTopicBuilder, batch_of};
+use crate::harness::{BrokerProcess, Connect, NewTopicBuilder, RawClient, batch_of, frame, hello};
 use crate::kafka::KafkaClient;
 
 /// Measures the broker's only shard during `load`. A slow machine gets longer measurements.
 fn measure(broker: &BrokerProcess, mut load: impl FnMut()) -> DescribeTrafficResponse {
-    let mut connection = broker.connect();
+    let mut connection = RawClient::greeted(broker.native());
     for duration_ms in [500, 2000, 5000, 5000, 5000] {
         let (mut request, began) = (DescribeTrafficRequest::default(), Instant::now());
         request.duration_ms = duration_ms;
-        connection.send(&request, &[]);
+        connection.send(&frame(1, &request, &[]));
         // The measurement has begun once a later request is answered.
-        connection.send(&DescribeShardRequest::default(), &[]);
+        connection.send(&frame(2, &DescribeShardRequest::default(), &[]));
         let first = connection.receive().unwrap();
         load();
         let is_in_time = began.elapsed() < Duration::from_millis(duration_ms.into());
         let second = connection.receive().unwrap();
         if is_in_time {
             DescribeShardResponse::decode(&first.metadata).unwrap();
-            return DescribeTrafficResponse::decode(&second.metadata).unwrap();
+            let mut traffic = DescribeTrafficResponse::decode(&second.metadata).unwrap();
+            // That request may have been counted.
+            let own = Some(hello().client_id);
+            traffic.clients.retain(|it| it.client_id != own);
+            return traffic;
         }
     }
     panic!("the load outlasts every measurement");

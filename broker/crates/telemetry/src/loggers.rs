@@ -299,15 +299,16 @@ mod tests {
     fn a_renamed_logger_is_set_by_its_former_name() {
         let events = || {
             tracing::info!(target: "corelog_server::http", "a");
-            tracing::info!(target: "corelog_shard::coordinator_log::event_queue", "b");
-            tracing::info!(target: "corelog_shard::coordinator_log::read", "c");
+            tracing::info!(target: "corelog_shard::coordination::coordinator_log::event_queue", "b");
+            tracing::info!(target: "corelog_shard::coordination::coordinator_log::read", "c");
         };
         let http = "corelog_broker::http: a";
-        let queue = "corelog_broker::shard::coordinator_log::event_queue: b";
-        let read = "corelog_broker::shard::coordinator_log::read: c";
+        let queue = "corelog_broker::shard::coordination::coordinator_log::event_queue: b";
+        let read = "corelog_broker::shard::coordination::coordinator_log::read: c";
         for (directives, expected) in [
             ("corelog_broker::control=info", vec![http]),
             ("corelog_broker::controller=info", vec![]),
+            ("corelog_broker::shard::coordinator_log", vec![queue, read]),
             ("corelog_broker::shard::ledger", vec![queue, read]),
             ("corelog_broker::shard::ledger::line=info", vec![queue]),
             ("corelog_broker::shard::ledger::read=info", vec![read]),
