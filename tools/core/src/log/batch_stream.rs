@@ -3,8 +3,11 @@
 //! It keeps only the header and any transaction marker, so a corrupt length cannot inflate its
 //! memory use.
 
-use std::io;
+use std::fmt::{self, Display};
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Seek, SeekFrom};
 use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use corelog_protocol::record::{
@@ -12,8 +15,8 @@ use corelog_protocol::record::{
     CRC_COVERS_FROM, EndMarker,
 };
 use corelog_protocol::{LeaderEpoch, Offset};
-use crc32c::crc32c_append;
-use zerocopy::FromBytes;
+use crc32c::{crc32c, crc32c_append};
+use zerocopy::transmute;
 
 use super::sequential::SequentialFile;
 
@@ -33,6 +36,20 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
+    /// The intact batch at the start of `within`, if there is one.
+    pub(crate) fn intact_at(mut file: &File, within: Range<u64>) -> io::Result<Option<Batch>> {
+        file.seek(SeekFrom::Start(within.start))?;
+        let first = BatchStream::new(BufReader::new(file), within).next()?;
+        Ok(first.filter(Batch::is_intact))
+    }
+
+    /// Reads all its bytes from its segment.
+    pub(crate) fn read(&self, segment: &Path) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; self.size];
+        File::open(segment)?.read_exact_at(&mut bytes, self.position)?;
+        Ok(bytes)
+    }
+
     pub(crate) fn is_intact(&self) -> bool {
         self.crc == self.header.crc.get()
     }
@@ -78,141 +95,119 @@ pub(crate) struct FramingError {
     pub(crate) reason: BatchError,
 }
 
-/// Finds the batches in the bytes fed to it.
-pub(crate) struct BatchStream {
-    /// Start position of the current batch.
-    position: u64,
-    end: u64,
-    head: [u8; BATCH_HEADER_BYTES],
-    /// Bytes of the current batch consumed so far.
-    seen: usize,
-    under_way: Option<Batch>,
-    /// Its bytes so far, if it may be a marker.
-    control: Vec<u8>,
+impl Display for FramingError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} at byte {}", self.reason, self.position)
+    }
+}
+
+/// The batches in a part of a segment, up to the first bytes that are no batch.
+pub(crate) struct BatchStream<R = SequentialFile> {
+    source: R,
+    /// The positions of the bytes that are left in `source`.
+    left: Range<u64>,
+    /// Set if the batches have ended before the part.
+    pub(crate) broken: Option<FramingError>,
 }
 
 impl BatchStream {
-    /// `position` is that of the first byte fed; batches do not go beyond `end`.
-    pub(crate) fn new(position: u64, end: u64) -> BatchStream {
-        BatchStream {
-            position,
-            end,
-            head: [0; BATCH_HEADER_BYTES],
-            seen: 0,
-            under_way: None,
-            control: Vec::new(),
-        }
-    }
-
-    /// Takes the next bytes and hands on every batch that ends in them.
-    pub(crate) fn feed(
-        &mut self,
-        mut bytes: &[u8],
-        mut each: impl FnMut(&Batch),
-    ) -> Result<(), FramingError> {
-        while !bytes.is_empty() {
-            bytes = match self.under_way.take() {
-                None => self.feed_head(bytes)?,
-                Some(mut batch) => {
-                    let left = batch.size - self.seen;
-                    let (part, rest) = bytes.split_at(left.min(bytes.len()));
-                    batch.crc = crc32c_append(batch.crc, part);
-                    if !self.control.is_empty() {
-                        self.control.extend_from_slice(part);
-                    }
-                    self.seen += part.len();
-                    self.under_way = Some(batch);
-                    rest
-                }
-            };
-            if let Some(mut batch) = self.under_way.take_if(|batch| batch.size == self.seen) {
-                if !self.control.is_empty() {
-                    batch.marker = self.take_marker().filter(|_| batch.is_intact());
-                }
-                each(&batch);
-                self.position = batch.end();
-                self.seen = 0;
-            }
-        }
-        Ok(())
-    }
-
-    fn feed_head<'a>(&mut self, bytes: &'a [u8]) -> Result<&'a [u8], FramingError> {
-        let missing = BATCH_HEADER_BYTES - self.seen;
-        let (part, rest) = bytes.split_at(missing.min(bytes.len()));
-        self.head[self.seen..self.seen + part.len()].copy_from_slice(part);
-        self.seen += part.len();
-        if self.seen == BATCH_HEADER_BYTES {
-            let header = BatchHeader::read_from_bytes(&self.head)
-                .expect("a header has as many bytes as a header");
-            let left = usize::try_from(self.end - self.position).unwrap_or(usize::MAX);
-            let size = match header.check(left) {
-                Err(BatchError::OffsetRange { .. }) if is_only_misplaced(&header) => {
-                    BATCH_PREFIX_BYTES + header.batch_length.get().unsigned_abs() as usize
-                }
-                other => other.map_err(|reason| self.broken(reason))?,
-            };
-            let is_control = Attributes::from_bits(header.attributes.get()).is_control();
-            if is_control && size <= LARGEST_MARKER {
-                self.control.extend_from_slice(&self.head);
-            }
-            self.under_way = Some(Batch {
-                position: self.position,
-                size,
-                header,
-                crc: crc32c_append(0, &self.head[CRC_COVERS_FROM..]),
-                marker: None,
-            });
-        }
-        Ok(rest)
-    }
-
-    fn take_marker(&mut self) -> Option<EndMarker> {
-        // Ignore the base offset: it may be corrected later and does not affect the marker.
-        self.control[..size_of::<i64>()].fill(0);
-        let parsed = BatchView::parse(&self.control).ok();
-        let marker = parsed.and_then(|(batch, _)| EndMarker::of(&batch));
-        self.control.clear();
-        marker
-    }
-
-    /// Ends the stream. Fails in the middle of a batch.
-    pub(crate) fn finish(&self) -> Result<(), FramingError> {
-        match &self.under_way {
-            _ if self.seen == 0 => Ok(()),
-            batch => Err(self.broken(BatchError::Truncated {
-                needed: batch
-                    .as_ref()
-                    .map_or(BATCH_HEADER_BYTES, |batch| batch.size),
-                available: self.seen,
-            })),
-        }
-    }
-
-    fn broken(&self, reason: BatchError) -> FramingError {
-        FramingError {
-            position: self.position,
-            reason,
-        }
+    pub(crate) fn open(segment: &Path, part: Range<u64>) -> io::Result<BatchStream> {
+        let file = SequentialFile::open(segment, part.clone())?;
+        Ok(BatchStream::new(file, part))
     }
 }
 
-/// Calls `look` for each batch in `part`, stopping at the first framing error.
-pub(crate) fn each_batch(
-    path: &Path,
-    part: Range<u64>,
-    mut look: impl FnMut(&Batch),
-) -> io::Result<()> {
-    let mut stream = BatchStream::new(part.start, part.end);
-    let mut pieces = SequentialFile::open(path, part)?;
-    while let Some(piece) = pieces.next()? {
-        let fed = stream.feed(&piece, &mut look);
-        pieces.done(piece);
-        if fed.is_err() {
-            break;
+impl<R: BufRead> BatchStream<R> {
+    /// `source` stands at the start of `part`.
+    pub(crate) fn new(source: R, part: Range<u64>) -> Self {
+        BatchStream {
+            source,
+            left: part,
+            broken: None,
         }
     }
-    Ok(())
+
+    /// The next batch, whether or not its CRC is right. Not to be called again after `None`.
+    pub(crate) fn next(&mut self) -> io::Result<Option<Batch>> {
+        let left = self.left.end.saturating_sub(self.left.start);
+        let left = usize::try_from(left).unwrap_or(usize::MAX);
+        let mut head = [0; BATCH_HEADER_BYTES];
+        let seen = self.read(0..left.min(head.len()), |at, bytes| {
+            head[at..at + bytes.len()].copy_from_slice(bytes);
+        })?;
+        match seen {
+            0 => return Ok(None),
+            BATCH_HEADER_BYTES => {}
+            _ => return Ok(self.end_inside(BATCH_HEADER_BYTES, seen)),
+        }
+        let header: BatchHeader = transmute!(head);
+        let size = match header.check(left) {
+            Ok(size) => size,
+            Err(BatchError::OffsetRange { .. }) if is_only_misplaced(&header) => {
+                BATCH_PREFIX_BYTES + header.batch_length.get().unsigned_abs() as usize
+            }
+            Err(reason) => return Ok(self.end(reason)),
+        };
+        let is_control = Attributes::from_bits(header.attributes.get()).is_control();
+        let mut control = (is_control && size <= LARGEST_MARKER).then(|| head.to_vec());
+        let mut crc = crc32c(&head[CRC_COVERS_FROM..]);
+        let seen = self.read(seen..size, |_, bytes| {
+            crc = crc32c_append(crc, bytes);
+            if let Some(control) = &mut control {
+                control.extend_from_slice(bytes);
+            }
+        })?;
+        if seen < size {
+            return Ok(self.end_inside(size, seen));
+        }
+        let position = self.left.start;
+        self.left.start += size as u64;
+        let control = control.filter(|_| crc == header.crc.get());
+        Ok(Some(Batch {
+            position,
+            size,
+            header,
+            crc,
+            marker: control.and_then(marker_in),
+        }))
+    }
+
+    /// Hands on these bytes of a batch in pieces, each with its position in the batch. Returns where
+    /// they end, which is early if the source does.
+    fn read(
+        &mut self,
+        part: Range<usize>,
+        mut look: impl FnMut(usize, &[u8]),
+    ) -> io::Result<usize> {
+        let mut at = part.start;
+        while at < part.end {
+            let bytes = self.source.fill_buf()?;
+            let length = bytes.len().min(part.end - at);
+            if length == 0 {
+                break;
+            }
+            look(at, &bytes[..length]);
+            self.source.consume(length);
+            at += length;
+        }
+        Ok(at)
+    }
+
+    fn end_inside(&mut self, needed: usize, available: usize) -> Option<Batch> {
+        self.end(BatchError::Truncated { needed, available })
+    }
+
+    fn end(&mut self, reason: BatchError) -> Option<Batch> {
+        let position = self.left.start;
+        self.broken = Some(FramingError { position, reason });
+        None
+    }
+}
+
+fn marker_in(mut batch: Vec<u8>) -> Option<EndMarker> {
+    // Ignore the base offset: it may be corrected later and does not affect the marker.
+    batch[..size_of::<i64>()].fill(0);
+    EndMarker::of(&BatchView::parse(&batch).ok()?.0)
 }
 
 /// Whether the header would be valid with another base offset.
@@ -246,22 +241,22 @@ mod tests {
         all
     }
 
+    /// Reads `bytes`, `step` at a time, as a segment of `length` bytes.
+    fn read(bytes: &[u8], length: usize, step: usize) -> (Vec<Batch>, Option<FramingError>) {
+        let source = BufReader::with_capacity(step, bytes);
+        let mut stream = BatchStream::new(source, 0..length as u64);
+        let batches = std::iter::from_fn(|| stream.next().unwrap()).collect();
+        (batches, stream.broken)
+    }
+
     #[test]
     fn batches_are_found_however_the_bytes_are_cut() {
         let bytes = three_batches();
         for step in [1, 7, 60, 61, 62, 1000] {
-            let mut stream = BatchStream::new(0, bytes.len() as u64);
-            let mut found = Vec::new();
-            for part in bytes.chunks(step) {
-                stream
-                    .feed(part, |batch| {
-                        assert!(batch.is_intact());
-                        found.push((batch.position, batch.base_offset().get()));
-                    })
-                    .unwrap();
-            }
-            stream.finish().unwrap();
-            let offsets: Vec<_> = found.iter().map(|(_, offset)| *offset).collect();
+            let (found, broken) = read(&bytes, bytes.len(), step);
+            assert_eq!(broken, None);
+            assert!(found.iter().all(Batch::is_intact));
+            let offsets: Vec<_> = found.iter().map(|it| it.base_offset().get()).collect();
             assert_eq!(offsets, [0, 1, 2], "step {step}");
         }
     }
@@ -279,11 +274,8 @@ mod tests {
         damaged[69] ^= 1;
         let bytes = [&whole[..], &damaged, &three_batches(), &whole].concat();
         for step in [1, 61, 70, 1000] {
-            let mut stream = BatchStream::new(0, bytes.len() as u64);
-            let mut found = Vec::new();
-            for part in bytes.chunks(step) {
-                stream.feed(part, |batch| found.push(batch.marker)).unwrap();
-            }
+            let (found, _) = read(&bytes, bytes.len(), step);
+            let found: Vec<_> = found.iter().map(|it| it.marker).collect();
             assert_eq!(found, [Some(marker), None, None, None, None, Some(marker)]);
         }
     }
@@ -292,8 +284,9 @@ mod tests {
     fn a_length_that_leaves_the_file_is_reported_and_needs_no_memory() {
         let mut bytes = three_batches();
         bytes[8..12].copy_from_slice(&i32::MAX.to_be_bytes());
-        let mut stream = BatchStream::new(0, bytes.len() as u64);
-        let broken = stream.feed(&bytes, |_| panic!("no batch")).unwrap_err();
+        let (found, broken) = read(&bytes, bytes.len(), 1000);
+        assert!(found.is_empty());
+        let broken = broken.unwrap();
         assert_eq!(broken.position, 0);
         assert!(matches!(broken.reason, BatchError::Truncated { .. }));
     }
@@ -301,8 +294,7 @@ mod tests {
     #[test]
     fn an_end_inside_a_batch_is_reported() {
         let bytes = three_batches();
-        let mut stream = BatchStream::new(0, bytes.len() as u64);
-        stream.feed(&bytes[..bytes.len() - 1], |_| ()).unwrap();
-        assert!(stream.finish().is_err());
+        let (_, broken) = read(&bytes[..bytes.len() - 1], bytes.len(), 1000);
+        assert!(broken.is_some());
     }
 }

@@ -1,15 +1,14 @@
 //! Checks a partition's segments against the checkpoint's manifest, by the same rules as broker
 //! startup (`broker/docs/journal.md`).
 
-use std::{fs, io};
+use std::fs::{self, File};
 
 use corelog_log::inspect::SegmentManifest;
 use corelog_log::{LOST_OFFSETS, quarantine_stem};
 use corelog_protocol::Offset;
 
-use super::batch_stream::{Batch, BatchStream};
+use super::batch_stream::Batch;
 use super::place::{PartitionDirectory, SegmentFile};
-use super::sequential::SequentialFile;
 
 /// Offsets that no segment holds, up to the base offset of the next one.
 #[derive(Debug, Clone, Copy)]
@@ -69,25 +68,11 @@ pub(crate) fn foreign_segments<'a>(
         let Some(listed) = manifest.first_crcs.get(&segment.base_offset) else {
             return false;
         };
-        let first = first_batch(segment).ok().flatten();
-        first.is_some_and(|it| it.is_intact() && !listed.contains(&it.crc))
+        let first =
+            File::open(&segment.path).and_then(|it| Batch::intact_at(&it, 0..segment.bytes));
+        matches!(first, Ok(Some(first)) if !listed.contains(&first.crc))
     };
     segments.iter().filter(is_foreign).collect()
-}
-
-fn first_batch(segment: &SegmentFile) -> io::Result<Option<Batch>> {
-    let mut file = SequentialFile::open(&segment.path, 0..segment.bytes)?;
-    let (mut stream, mut first) = (BatchStream::new(0, segment.bytes), None);
-    while let Some(piece) = file.next()? {
-        let fed = stream.feed(&piece, |batch| {
-            first.get_or_insert_with(|| batch.clone());
-        });
-        if fed.is_err() || first.is_some() {
-            break;
-        }
-        file.done(piece);
-    }
-    Ok(first)
 }
 
 /// Whether a repair has marked this partition, or quarantined its files. Without a manifest, startup

@@ -4,8 +4,8 @@
 //! One such stream saturated the virtio disk it was measured on, so files are read one at a time.
 
 use std::fs::{File, OpenOptions};
-use std::io;
-use std::ops::{Deref, Range};
+use std::io::{self, BufRead, Read};
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
@@ -22,20 +22,15 @@ const ALIGNMENT: usize = 4096;
 pub(crate) struct SequentialFile {
     pieces: Receiver<io::Result<Chunk>>,
     used: Sender<Vec<u8>>,
+    current: Chunk,
 }
 
 /// Some bytes of the file.
-pub(crate) struct Chunk {
+#[derive(Default)]
+struct Chunk {
     memory: Vec<u8>,
+    /// The part of `memory` that is not consumed yet.
     bytes: Range<usize>,
-}
-
-impl Deref for Chunk {
-    type Target = [u8];
-
-    fn deref(&self) -> &[u8] {
-        &self.memory[self.bytes.clone()]
-    }
 }
 
 impl SequentialFile {
@@ -54,18 +49,37 @@ impl SequentialFile {
         thread::Builder::new()
             .name("read".to_owned())
             .spawn(move || reader.run(range, &free, &sender))?;
-        Ok(SequentialFile { pieces, used })
+        Ok(SequentialFile {
+            pieces,
+            used,
+            current: Chunk::default(),
+        })
+    }
+}
+
+impl BufRead for SequentialFile {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        if self.current.bytes.is_empty() {
+            let memory = std::mem::take(&mut self.current).memory;
+            if !memory.is_empty() {
+                // The thread may have read everything.
+                let _ = self.used.send(memory);
+            }
+            self.current = self.pieces.recv().ok().transpose()?.unwrap_or_default();
+        }
+        Ok(&self.current.memory[self.current.bytes.clone()])
     }
 
-    /// The next bytes; `None` at the end.
-    pub(crate) fn next(&mut self) -> io::Result<Option<Chunk>> {
-        self.pieces.recv().ok().transpose()
+    fn consume(&mut self, bytes: usize) {
+        self.current.bytes.start += bytes;
     }
+}
 
-    /// Gives a piece's memory back.
-    pub(crate) fn done(&mut self, piece: Chunk) {
-        // The thread may have read everything.
-        let _ = self.used.send(piece.memory);
+impl Read for SequentialFile {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let read = self.fill_buf()?.read(into)?;
+        self.consume(read);
+        Ok(read)
     }
 }
 
@@ -87,8 +101,8 @@ impl Reader {
             let Ok(memory) = free.recv() else { return };
             let piece = self.read(memory, position, range.end);
             let bytes = match &piece {
-                Ok(piece) if piece.is_empty() => return,
-                Ok(piece) => piece.len() as u64,
+                Ok(piece) if piece.bytes.is_empty() => return,
+                Ok(piece) => piece.bytes.len() as u64,
                 Err(_) => range.end, // nothing follows it
             };
             position += bytes;
@@ -146,10 +160,7 @@ mod tests {
         ] {
             let mut file = SequentialFile::open(&path, range.clone()).unwrap();
             let mut read = Vec::new();
-            while let Some(piece) = file.next().unwrap() {
-                read.extend_from_slice(&piece);
-                file.done(piece);
-            }
+            file.read_to_end(&mut read).unwrap();
             let end = usize::try_from(range.end).unwrap().min(bytes.len());
             let start = usize::try_from(range.start).unwrap();
             assert!(read == bytes[start..end], "{range:?}");

@@ -12,7 +12,6 @@ use corelog_protocol::{LeaderEpoch, Offset};
 
 use super::batch_stream::BatchStream;
 use super::place::{PartitionDirectory, SegmentFile};
-use super::sequential::SequentialFile;
 use super::survey::survey;
 
 /// How a swap file is resolved.
@@ -110,35 +109,23 @@ fn fate(
 fn walk(swap: &SegmentFile) -> io::Result<Result<Offset, String>> {
     let mut next = swap.base_offset;
     let mut epoch: Option<LeaderEpoch> = None;
-    let mut problem = (swap.bytes == 0).then(|| "it is empty".to_owned());
-    let mut pieces = SequentialFile::open(&swap.path, 0..swap.bytes)?;
-    let mut stream = BatchStream::new(0, swap.bytes);
-    let mut broken = None;
-    while let Some(piece) = pieces.next()? {
-        let fed = stream.feed(&piece, |batch| {
-            let fault = if !batch.is_intact() {
-                "a batch with a wrong CRC"
-            } else if batch.is_out_of_range() || batch.base_offset() < next {
-                "a batch that does not follow the one before"
-            } else if batch.epoch() < epoch {
-                "a leader epoch that falls"
-            } else {
-                (next, epoch) = (batch.next_offset(), batch.epoch());
-                return;
-            };
-            problem.get_or_insert_with(|| format!("{fault} at byte {}", batch.position));
-        });
-        pieces.done(piece);
-        if let Err(error) = fed {
-            broken = Some(error);
-            break;
-        }
+    let mut batches = BatchStream::open(&swap.path, 0..swap.bytes)?;
+    while let Some(batch) = batches.next()? {
+        let fault = if !batch.is_intact() {
+            "a batch with a wrong CRC"
+        } else if batch.is_out_of_range() || batch.base_offset() < next {
+            "a batch that does not follow the one before"
+        } else if batch.epoch() < epoch {
+            "a leader epoch that falls"
+        } else {
+            (next, epoch) = (batch.next_offset(), batch.epoch());
+            continue;
+        };
+        return Ok(Err(format!("{fault} at byte {}", batch.position)));
     }
-    if let Some(broken) = broken.or_else(|| stream.finish().err()) {
-        problem.get_or_insert_with(|| format!("{} at byte {}", broken.reason, broken.position));
-    }
-    Ok(match problem {
-        Some(problem) => Err(problem),
+    Ok(match batches.broken {
+        Some(broken) => Err(broken.to_string()),
+        None if swap.bytes == 0 => Err("it is empty".to_owned()),
         None => Ok(next),
     })
 }

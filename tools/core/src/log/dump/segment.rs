@@ -1,22 +1,19 @@
 //! Dumps the batches of a segment, and their records.
 
 use std::fmt::{self, Display};
-use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use corelog_log::inspect::base_offset_of;
-use corelog_protocol::record::{BatchView, Record};
+use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchView, Record};
 use corelog_protocol::{Offset, TimestampType, TransactionOutcome};
 use serde::Serialize;
 
 use super::lines::{Lines, readable};
 use crate::log::arguments::DumpArguments;
 use crate::log::batch_search::{Search, find_batch};
-use crate::log::batch_stream::{Batch, BatchStream};
-use crate::log::sequential::SequentialFile;
+use crate::log::batch_stream::{Batch, BatchStream, FramingError};
 
 /// The most that a batch is decompressed to, and the largest whose records are shown.
 pub(super) const LARGEST_BATCH: usize = 256 << 20;
@@ -229,40 +226,29 @@ fn dump_range(
     lines: &mut Lines,
 ) -> io::Result<Option<u64>> {
     let (mut intact_end, length) = (range.start, range.end);
-    let mut stream = BatchStream::new(range.start, length);
-    let mut file = SequentialFile::open(path, range)?;
-    while let Some(piece) = file.next()? {
-        let mut printed = Ok(());
-        let fed = stream.feed(&piece, |batch| {
-            if batch.is_intact() {
-                intact_end = batch.end();
-            }
-            if printed.is_ok() && *left > 0 && batch.last_offset().get() >= arguments.from_offset {
-                *left -= 1;
-                printed = print(path, batch, arguments.records, lines);
-            }
-        });
-        printed?;
-        file.done(piece);
-        if *left == 0 {
-            return Ok(None);
+    let mut batches = BatchStream::open(path, range)?;
+    while *left > 0
+        && let Some(batch) = batches.next()?
+    {
+        if batch.is_intact() {
+            intact_end = batch.end();
         }
-        if let Err(broken) = fed {
-            let (position, reason) = (broken.position, broken.reason);
-            // Zeros may be preallocated space. Deciding that is left to `verify`.
-            lines.remark(&format!(
-                "no batch at byte {position}, {} bytes before the end: {reason}",
-                length - position
-            ))?;
-            return Ok(Some(intact_end));
+        if batch.last_offset().get() >= arguments.from_offset {
+            *left -= 1;
+            print(path, &batch, arguments.records, lines)?;
         }
     }
-    if let Err(broken) = stream.finish() {
-        let (position, reason) = (broken.position, broken.reason);
-        lines.remark(&format!("no batch at byte {position}: {reason}"))?;
-        return Ok(Some(intact_end));
-    }
-    Ok(None)
+    let Some(FramingError { position, reason }) = batches.broken else {
+        return Ok(None);
+    };
+    // Zeros may be preallocated space. Deciding that is left to `verify`.
+    lines.remark(&match length - position {
+        rest if rest < BATCH_HEADER_BYTES as u64 => {
+            format!("no batch at byte {position}: {reason}")
+        }
+        rest => format!("no batch at byte {position}, {rest} bytes before the end: {reason}"),
+    })?;
+    Ok(Some(intact_end))
 }
 
 fn print(path: &Path, batch: &Batch, with_records: bool, lines: &mut Lines) -> io::Result<()> {
@@ -276,9 +262,7 @@ fn print(path: &Path, batch: &Batch, with_records: bool, lines: &mut Lines) -> i
     if batch.size > LARGEST_BATCH {
         return lines.remark("the batch is too large to show its records");
     }
-    let mut bytes = vec![0; batch.size];
-    File::open(path)?.read_exact_at(&mut bytes, batch.position)?;
-    match BatchView::parse(&bytes) {
+    match BatchView::parse(&batch.read(path)?) {
         Ok((view, _)) => print_records(&view, lines),
         Err(error) => lines.damage(&error.to_string()),
     }

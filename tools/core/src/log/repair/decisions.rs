@@ -4,9 +4,8 @@
 //! `__transaction_state` in the same data directory (`protocol/docs/transaction_state.md`).
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::path::Path;
 
 use corelog_collections::InsertAll;
 use corelog_log::inspect::{Aborted, PartitionPlace, Summary, aborted_entries};
@@ -16,7 +15,7 @@ use corelog_protocol::{
     Offset, ProducerEpoch, ProducerId, Timestamp, TransactionOutcome, TransactionState,
 };
 
-use crate::log::batch_stream::{Batch, each_batch};
+use crate::log::batch_stream::{Batch, BatchStream};
 use crate::log::place::{PartitionDirectory, SegmentFile};
 use crate::log::small_file::{LARGEST_INDEX, read_bounded};
 use crate::log::txn_index;
@@ -244,10 +243,10 @@ pub(super) fn recorded(
     for partition in state {
         let (mut next_offset, mut follows_gap) = (Offset::ZERO, false);
         for segment in &partition.segments {
-            let file = File::open(&segment.path)?;
-            each_batch(&segment.path, 0..segment.bytes, |batch| {
-                let Some(values) = values_of(&file, batch) else {
-                    return;
+            let mut batches = BatchStream::open(&segment.path, 0..segment.bytes)?;
+            while let Some(batch) = batches.next()? {
+                let Some(values) = values_of(&segment.path, &batch) else {
+                    continue;
                 };
                 let offsets = batch.next_offset().get() - next_offset.get();
                 follows_gap |= offsets != i64::from(batch.header.records_count.get());
@@ -257,7 +256,7 @@ pub(super) fn recorded(
                         history.note(open, dir, value, follows_gap);
                     }
                 }
-            })?;
+            }
         }
     }
     let decisions = histories.iter().zip(open);
@@ -265,12 +264,11 @@ pub(super) fn recorded(
 }
 
 /// `None` if the batch is damaged.
-fn values_of(file: &File, batch: &Batch) -> Option<Vec<TransactionValue>> {
+fn values_of(segment: &Path, batch: &Batch) -> Option<Vec<TransactionValue>> {
     if !batch.is_intact() || batch.size > LARGEST_BATCH {
         return None;
     }
-    let mut bytes = vec![0; batch.size];
-    file.read_exact_at(&mut bytes, batch.position).ok()?;
+    let bytes = batch.read(segment).ok()?;
     let (view, _) = BatchView::parse(&bytes).ok()?;
     let (mut scratch, mut values) = (Vec::new(), Vec::new());
     for record in view.records(&mut scratch, LARGEST_BATCH).ok()? {

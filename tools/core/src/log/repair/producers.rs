@@ -8,7 +8,7 @@ use anyhow::Context;
 use corelog_log::inspect::{PartitionPlace, ProducersOfLog, RememberedProducers};
 use corelog_protocol::{Offset, ProducerId};
 
-use crate::log::batch_stream::{Batch, each_batch};
+use crate::log::batch_stream::{Batch, BatchStream};
 
 /// Combines the checkpointed producer state, up to the new log end, with the batches after the
 /// checkpoint. Otherwise a retry of such a batch would be appended again.
@@ -53,9 +53,12 @@ pub(super) fn remembered(
 
 fn read(segments: &[(Offset, &Path)], mut look: impl FnMut(&Batch)) -> anyhow::Result<()> {
     for (_, path) in segments {
-        let read = path.metadata();
-        let read = read.and_then(|file| each_batch(path, 0..file.len(), &mut look));
-        read.with_context(|| format!("cannot read {}", path.display()))?;
+        let failed = || format!("cannot read {}", path.display());
+        let length = path.metadata().with_context(failed)?.len();
+        let mut batches = BatchStream::open(path, 0..length).with_context(failed)?;
+        while let Some(batch) = batches.next().with_context(failed)? {
+            look(&batch);
+        }
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ use corelog_protocol::record::{EndMarker, patch_base_offset};
 use corelog_protocol::{LeaderEpoch, Offset, ProducerId, Timestamp, TransactionOutcome};
 
 use super::decisions::OpenTransaction;
-use crate::log::batch_stream::{Batch, BatchStream, each_batch};
+use crate::log::batch_stream::{Batch, BatchStream};
 use crate::log::place::SegmentFile;
 use crate::log::survey::{Field, Restored, SegmentScan};
 use crate::log::txn_index::{MOST_PRODUCERS, Transactions, TxnIndexCheck};
@@ -120,11 +120,9 @@ impl<'a> TransactionScanner<'a> {
         for (offset, &(id, outcome)) in (end.get()..).zip(outcomes) {
             let bytes = self.marker_of(id, Offset::new(offset), outcome);
             let bytes = bytes.expect("its records are kept");
-            let mut stream = BatchStream::new(0, bytes.len() as u64);
-            let fed = stream.feed(&bytes, |batch| {
-                endings.entries.extend(self.transactions.end(batch));
-            });
-            fed.expect("a marker is a batch");
+            endings
+                .entries
+                .extend(self.transactions.end(&parse(&bytes)));
             endings.markers.extend(bytes);
             endings.count += 1;
         }
@@ -145,8 +143,8 @@ impl<'a> TransactionScanner<'a> {
         let mut fixes = found.fixes.iter().peekable();
         let mut kept_to = 0;
         for part in &found.parts {
-            each_batch(&segment.path, part.clone(), |batch| {
-                let mut batch = batch.clone();
+            let mut batches = BatchStream::open(&segment.path, part.clone())?;
+            while let Some(mut batch) = batches.next()? {
                 while let Some(fix) = fixes.next_if(|fix| fix.position == batch.position) {
                     match fix.field {
                         Field::BaseOffset { to, .. } => batch.header.base_offset.set(to),
@@ -161,7 +159,7 @@ impl<'a> TransactionScanner<'a> {
                 }
                 kept_to = batch.end();
                 self.observe(&mut check, &batch);
-            })?;
+            }
         }
         if let Some(end) = end.filter(|_| kept_to < segment.bytes) {
             let lost = segment.base_offset..end;
@@ -222,9 +220,7 @@ impl<'a> TransactionScanner<'a> {
             ) else {
                 continue;
             };
-            let mut stream = BatchStream::new(0, bytes.len() as u64);
-            let fed = stream.feed(&bytes, |batch| self.observe(check, batch));
-            fed.expect("a marker is a batch");
+            self.observe(check, &parse(&bytes));
             (self.unended)
                 .retain(|&(first, id)| id != entry.producer_id || first < entry.first_offset);
             restored.push(Restored {
@@ -255,4 +251,9 @@ impl<'a> TransactionScanner<'a> {
         patch_base_offset(&mut bytes, offset, leader_epoch);
         Some(bytes)
     }
+}
+
+fn parse(marker: &[u8]) -> Batch {
+    let batch = BatchStream::new(marker, 0..marker.len() as u64).next();
+    batch.ok().flatten().expect("a marker is a batch")
 }

@@ -10,11 +10,10 @@ use corelog_log::inspect::IndexBuilder;
 use corelog_protocol::{LeaderEpoch, Offset};
 
 use self::order_checker::{BatchDecision, OrderChecker, ScannedBatch};
-use super::batch_search::{Search, find_batch, holds_batch};
-use super::batch_stream::{Batch, BatchStream, FramingError, each_batch};
+use super::batch_search::{Search, find_batch};
+use super::batch_stream::{Batch, BatchStream};
 use super::headers::{HeaderCheck, Headers};
 use super::place::SegmentFile;
-use super::sequential::SequentialFile;
 use super::verify::finding::{Findings, Severity};
 use super::verify::index::IndexCheck;
 
@@ -288,40 +287,24 @@ impl LogScanner {
         file: &File,
         mut each: impl FnMut(&Batch),
     ) -> io::Result<Option<(u64, String)>> {
-        let mut pieces = SequentialFile::open(&segment.path, start..segment.bytes)?;
-        let mut stream = BatchStream::new(start, segment.bytes);
-        let mut lost = None;
-        while let Some(piece) = pieces.next()? {
-            let fed = stream.feed(&piece, |batch| {
-                if lost.is_some() {
-                    return;
-                }
-                if batch.is_intact() {
-                    self.hear(number, segment, batch);
-                    each(batch);
-                    return;
-                }
-                let problem = format!("a batch with a wrong CRC at byte {}", batch.position);
-                let is_followed = batch.end() == segment.bytes
-                    || holds_batch(file, batch.end(), segment.bytes).unwrap_or(false);
-                if is_followed {
-                    self.log.segments[number].note(batch.position, problem);
-                    self.ended_at = None;
-                } else {
-                    // The length may be the corrupt field, and span intact batches.
-                    lost = Some((batch.position, problem));
-                }
-            });
-            pieces.done(piece);
-            self.settle();
-            if lost.is_some() {
-                return Ok(lost);
+        let mut batches = BatchStream::open(&segment.path, start..segment.bytes)?;
+        while let Some(batch) = batches.next()? {
+            if batch.is_intact() {
+                self.hear(number, segment, &batch);
+                self.settle();
+                each(&batch);
+                continue;
             }
-            if let Err(broken) = fed {
-                return Ok(Some(describe_framing_error(&broken)));
+            let problem = format!("a batch with a wrong CRC at byte {}", batch.position);
+            let next = Batch::intact_at(file, batch.end()..segment.bytes).unwrap_or(None);
+            if batch.end() < segment.bytes && next.is_none_or(|it| it.is_out_of_range()) {
+                // The length may be the corrupt field, and span intact batches.
+                return Ok(Some((batch.position, problem)));
             }
+            self.log.segments[number].note(batch.position, problem);
+            self.ended_at = None;
         }
-        Ok(stream.finish().err().as_ref().map(describe_framing_error))
+        Ok(batches.broken.map(|it| (it.position, it.to_string())))
     }
 
     fn hear(&mut self, number: usize, segment: &SegmentFile, batch: &Batch) {
@@ -363,19 +346,15 @@ impl LogScanner {
     }
 }
 
-fn describe_framing_error(broken: &FramingError) -> (u64, String) {
-    let problem = format!("{} at byte {}", broken.reason, broken.position);
-    (broken.position, problem)
-}
-
 /// The bytes of `.index` and `.timeindex` of a segment whose batches are whole.
 pub(crate) fn indexes_of(segment: &SegmentFile) -> io::Result<(Vec<u8>, Vec<u8>)> {
     let mut index = IndexBuilder::new(segment.base_offset, INDEX_INTERVAL_BYTES);
-    each_batch(&segment.path, 0..segment.bytes, |batch| {
+    let mut batches = BatchStream::open(&segment.path, 0..segment.bytes)?;
+    while let Some(batch) = batches.next()? {
         let position = u32::try_from(batch.position).unwrap_or(u32::MAX);
         let time = batch.header.max_timestamp.get();
         index.observe(position, batch.size, batch.last_offset(), time);
-    })?;
+    }
     Ok(index.finish())
 }
 

@@ -354,7 +354,7 @@ impl JournalState {
     /// Applies the appends in a page cache ring. It is never fsynced, so an invalid copy is no damage.
     fn ring(&mut self, path: &Path, progress: &Progress) -> Result<(), String> {
         let bytes = read_bounded(path, LARGEST_RING).map_err(|error| error.to_string())?;
-        progress.add(bytes.len());
+        progress.add(bytes.len() as u64);
         let copies = JournalGroup::copies_in(&bytes);
         let copies: Vec<_> = copies
             .filter(|(_, copy, _)| self.is_current(copy.generation(), copy.salt()))
@@ -426,7 +426,7 @@ impl JournalState {
                 }
             }
             position += read as u64;
-            progress.add(read);
+            progress.add(read as u64);
         }
         Ok(())
     }

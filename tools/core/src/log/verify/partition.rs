@@ -1,8 +1,7 @@
 //! Verifies the segments of one partition, in order.
 
-use std::fs::File;
+use std::io::{self, BufRead};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchView};
@@ -301,23 +300,21 @@ impl PartitionCheck<'_> {
         let mut index = IndexCheck::load(&segment.path, base, &self.mend, torn, self.findings);
         let mut headers = HeaderCheck::load(segment);
         let mut list = TxnIndexCheck::load(segment, self.known.place, true);
-        let mut start = 0;
         let mut end = 0;
-        while start < segment.bytes {
-            let checks = (&mut index, &mut headers, &mut list);
-            let broken = match self.stream(segment, start, checks, &mut end) {
-                Ok(None) => break,
-                Ok(Some(broken)) => broken,
-                Err(error) => {
-                    self.report_damage(segment, end, format!("it cannot be read: {error}"));
-                    self.end_is_lost = true;
-                    return;
-                }
-            };
-            match self.after(segment, &broken, is_last) {
-                Some(position) => start = position,
-                None => break,
+        let read = self.read_batches(segment, is_last, |check, batch| {
+            headers.observe(batch);
+            if !batch.is_out_of_range() && !check.is_torn(segment, batch.end()) {
+                index.observe(batch, check.findings);
             }
+            if batch.is_intact() && !batch.is_out_of_range() {
+                list.observe(&mut check.transactions, batch);
+            }
+            end = batch.end();
+        });
+        if let Err(error) = read {
+            self.report_damage(segment, end, format!("it cannot be read: {error}"));
+            self.end_is_lost = true;
+            return;
         }
         if !self.is_torn(segment, segment.bytes) {
             index.finish(end, self.findings);
@@ -356,35 +353,24 @@ impl PartitionCheck<'_> {
         }
     }
 
-    /// Reads on from `start`, up to the end or to bytes that are no batch.
-    fn stream(
+    /// Checks each batch and hands it on. Continues after bytes that are no batch.
+    fn read_batches(
         &mut self,
         segment: &SegmentFile,
-        start: u64,
-        (index, headers, list): (&mut IndexCheck, &mut HeaderCheck, &mut TxnIndexCheck),
-        end: &mut u64,
-    ) -> std::io::Result<Option<FramingError>> {
-        let mut file = SequentialFile::open(&segment.path, start..segment.bytes)?;
-        let mut stream = BatchStream::new(start, segment.bytes);
-        while let Some(piece) = file.next()? {
-            let fed = stream.feed(&piece, |batch| {
-                self.batch(segment, batch);
-                headers.observe(batch);
-                if !batch.is_out_of_range() && !self.is_torn(segment, batch.end()) {
-                    index.observe(batch, self.findings);
-                }
-                if batch.is_intact() && !batch.is_out_of_range() {
-                    list.observe(&mut self.transactions, batch);
-                }
-                *end = batch.end();
-            });
-            self.progress.add(piece.len());
-            file.done(piece);
-            if let Err(broken) = fed {
-                return Ok(Some(broken));
+        is_last: bool,
+        mut each: impl FnMut(&mut Self, &Batch),
+    ) -> io::Result<()> {
+        let mut next = Some(0);
+        while let Some(start) = next.filter(|it| *it < segment.bytes) {
+            let mut batches = BatchStream::open(&segment.path, start..segment.bytes)?;
+            while let Some(batch) = batches.next()? {
+                self.batch(segment, &batch);
+                each(self, &batch);
+                self.progress.add(batch.size as u64);
             }
+            next = (batches.broken).and_then(|broken| self.after(segment, &broken, is_last));
         }
-        Ok(stream.finish().err())
+        Ok(())
     }
 
     fn batch(&mut self, segment: &SegmentFile, batch: &Batch) {
@@ -617,8 +603,8 @@ impl PartitionCheck<'_> {
         let next = self.next_offset.unwrap_or(segment.base_offset);
         let left = segment.bytes - position;
         self.end_is_lost = true;
-        let found = find_batch(&segment.path, position + 1..segment.bytes, next);
-        match found {
+        let is_zero = || all_zero(&segment.path, *position..segment.bytes).unwrap_or(false);
+        match find_batch(&segment.path, position + 1..segment.bytes, next) {
             Ok(Search::Batch(at)) => {
                 let what = format!("{} bytes are no batch: {reason}", at - position);
                 self.report_damage(segment, *position, what);
@@ -631,7 +617,7 @@ impl PartitionCheck<'_> {
             Err(error) => {
                 self.report_damage(segment, *position, format!("it cannot be read: {error}"))
             }
-            Ok(Search::Nothing) if is_last && all_zero(&segment.path, *position, left) => {
+            Ok(Search::Nothing) if is_last && is_zero() => {
                 let what = format!("{left} bytes at its end were allocated and never written");
                 let finding = Finding::note(&segment.path, what).at(*position);
                 self.findings.add(finding);
@@ -657,10 +643,7 @@ fn only_ends_an_epoch(epochs: &[(LeaderEpoch, Offset)], from: Offset, to: Offset
 }
 
 fn read_records(path: &Path, batch: &Batch) -> Result<(), String> {
-    let mut bytes = vec![0; batch.size];
-    let file = File::open(path).map_err(|error| error.to_string())?;
-    file.read_exact_at(&mut bytes, batch.position)
-        .map_err(|error| error.to_string())?;
+    let bytes = batch.read(path).map_err(|error| error.to_string())?;
     let (view, _) = BatchView::parse(&bytes).map_err(|error| error.to_string())?;
     let mut scratch = Vec::new();
     let records = view.records(&mut scratch, LARGEST_DECOMPRESSED);
@@ -679,16 +662,16 @@ fn read_records(path: &Path, batch: &Batch) -> Result<(), String> {
     }
 }
 
-fn all_zero(path: &Path, position: u64, bytes: u64) -> bool {
-    let all_zero = || -> std::io::Result<bool> {
-        let mut file = SequentialFile::open(path, position..position + bytes)?;
-        while let Some(piece) = file.next()? {
-            if piece.iter().any(|byte| *byte != 0) {
-                return Ok(false);
+fn all_zero(path: &Path, part: Range<u64>) -> io::Result<bool> {
+    let mut file = SequentialFile::open(path, part)?;
+    loop {
+        match file.fill_buf()? {
+            [] => return Ok(true),
+            bytes if bytes.iter().any(|byte| *byte != 0) => return Ok(false),
+            bytes => {
+                let length = bytes.len();
+                file.consume(length);
             }
-            file.done(piece);
         }
-        Ok(true)
-    };
-    all_zero().unwrap_or(false)
+    }
 }
