@@ -3,6 +3,8 @@
 //! Nothing here does I/O. See `broker/docs/on_disk_format.md` for the formats.
 
 mod manifests;
+#[doc(hidden)]
+pub mod startup;
 
 use std::collections::BTreeMap;
 

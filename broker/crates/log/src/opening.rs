@@ -1,7 +1,7 @@
 //! Opens existing logs and creates new ones. Both work on many partitions at once, to share reads
 //! and fsyncs.
 
-mod completeness;
+pub(crate) mod completeness;
 mod corrupt_batches;
 mod manifest;
 mod txn_indexes;

@@ -3,8 +3,9 @@
 
 use std::fs::{self, File};
 
+use corelog_log::LOST_OFFSETS;
 use corelog_log::inspect::SegmentManifest;
-use corelog_log::{LOST_OFFSETS, quarantine_stem};
+use corelog_log::inspect::startup::{QUARANTINE_DIR, Repairs};
 use corelog_protocol::Offset;
 
 use super::batch_stream::Batch;
@@ -78,9 +79,12 @@ pub(crate) fn foreign_segments<'a>(
 /// Whether a repair has marked this partition, or quarantined its files. Without a manifest, startup
 /// accepts that as the cause of a hole.
 pub(crate) fn was_repaired(dir: &PartitionDirectory) -> bool {
-    let prefix = format!("{}-", quarantine_stem(&dir.name()));
-    let kept = fs::read_dir(dir.path.join("../../quarantine"));
-    let mut kept = kept.into_iter().flatten().flatten();
-    dir.path.join(LOST_OFFSETS).exists()
-        || kept.any(|entry| entry.file_name().to_string_lossy().starts_with(&prefix))
+    let kept = fs::read_dir(dir.path.join("../..").join(QUARANTINE_DIR));
+    let names = kept
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|it| it.file_name());
+    let names = Vec::from_iter(names.map(|it| it.to_string_lossy().into_owned()));
+    dir.path.join(LOST_OFFSETS).exists() || Repairs::among(&names).include(&dir.path)
 }

@@ -8,6 +8,7 @@ mod batch_search;
 mod batch_stream;
 mod dump;
 mod headers;
+mod journal_file;
 mod manifest;
 mod partial_block;
 mod place;

@@ -4,10 +4,9 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use corelog_log::owner_named_in;
 use corelog_protocol::{LeaderEpoch, Offset, TopicId};
 
-/// Corelog keeps this file per partition. Kafka keeps one for all partitions.
-pub(crate) const FIRST_DIRTY: &str = "cleaner-offset-checkpoint";
 /// Kafka's text files.
 pub(crate) const LARGEST_TEXT: u64 = 16 << 20;
 /// `.index`, `.timeindex` and `.txnindex`.
@@ -33,11 +32,7 @@ pub(crate) fn read_bounded(path: &Path, largest: u64) -> io::Result<Vec<u8>> {
 
 /// The topic id in a `partition.metadata`.
 pub(crate) fn topic_id(text: &[u8]) -> Option<TopicId> {
-    let text = std::str::from_utf8(text).ok()?;
-    let id = text
-        .lines()
-        .find_map(|line| line.strip_prefix("topic_id: "))?;
-    id.trim().parse().ok()
+    owner_named_in(std::str::from_utf8(text).ok()?).parse().ok()
 }
 
 /// Describes the first conflict between a `leader-epoch-checkpoint` and `batches`, which lists each

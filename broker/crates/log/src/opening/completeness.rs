@@ -12,7 +12,7 @@ use crate::LogError;
 const LARGEST_FILE: u64 = 16 << 20;
 
 /// The directories `quarantine/<partition>-<time>`, where a repair keeps what it removed.
-pub(super) struct Repairs {
+pub struct Repairs {
     partitions: Vec<String>,
 }
 
@@ -23,13 +23,20 @@ impl Repairs {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             listed => listed.map_err(LogError::io("list", dir))?,
         };
-        let names = entries.iter().filter_map(|it| it.name.rsplit_once('-'));
-        let names = names.filter(|(_, time)| time.parse::<u64>().is_ok());
-        let partitions = names.map(|(partition, _)| partition.to_owned()).collect();
-        Ok(Self { partitions })
+        let names = Vec::from_iter(entries.into_iter().map(|it| it.name));
+        Ok(Self::among(&names))
     }
 
-    pub(super) fn include(&self, dir: &Path) -> bool {
+    /// Picks them from the names in the quarantine.
+    pub fn among(names: &[String]) -> Self {
+        let names = names.iter().filter_map(|it| it.rsplit_once('-'));
+        let names = names.filter(|(_, time)| time.parse::<u64>().is_ok());
+        let partitions = names.map(|(partition, _)| partition.to_owned()).collect();
+        Self { partitions }
+    }
+
+    /// Whether the partition in `dir` was repaired.
+    pub fn include(&self, dir: &Path) -> bool {
         let name = dir.file_name().unwrap_or_default().to_string_lossy();
         // Older versions of the tool shorten no name.
         (self.partitions.iter()).any(|it| *it == name || *it == quarantine_stem(&name))

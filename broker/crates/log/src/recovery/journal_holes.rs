@@ -13,9 +13,9 @@ use corelog_types::TopicPartition;
 
 /// Consecutive fsynced groups that are corrupt or missing.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Hole {
-    pub(super) first: u64,
-    pub(super) last: u64,
+pub struct Hole {
+    pub first: u64,
+    pub last: u64,
     /// The partitions of the readable entries.
     named: BTreeSet<TopicPartition>,
     /// Whether `named` is complete.
@@ -26,7 +26,7 @@ pub(super) struct Hole {
 
 /// Finds the holes after `covered` and up to `flushed`, in order. `groups` is sorted by sequence.
 /// `journal` and `place` describe the journal and a group's location for messages.
-pub(super) fn find_holes(
+pub fn find_holes(
     groups: &[ScannedGroup],
     covered: u64,
     flushed: u64,

@@ -14,7 +14,7 @@ mod checkpoint_digest;
 mod copied_directory;
 mod deleted;
 mod departed;
-mod journal_holes;
+pub(crate) mod journal_holes;
 mod last_run;
 mod log_start_checkpoint;
 mod lost_checkpoints;

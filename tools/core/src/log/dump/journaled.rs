@@ -8,6 +8,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use corelog_log::inspect::JOURNAL_FOLDER;
+use corelog_log::inspect::startup::{EntryKind, QUARANTINE_DIR, log_file_name};
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchHeader, BatchView};
 use zerocopy::FromBytes;
 
@@ -16,12 +17,12 @@ use super::segment::{LARGEST_BATCH, print_records};
 use crate::log::arguments::DumpArguments;
 use crate::log::partial_block;
 use crate::log::place::{PartitionDirectory, list_if_there};
-use crate::log::repair::{SetAside, owner_of, segment_path};
+use crate::log::repair::{SetAside, owner_of};
 
 /// Does nothing for a directory outside `quarantine`.
 pub(super) fn dump(dir: &Path, arguments: &DumpArguments, lines: &mut Lines) -> anyhow::Result<()> {
     let dir = PartitionDirectory::read(&dir.canonicalize()?)?;
-    let Some(quarantine) = dir.path.parent().filter(|it| it.ends_with("quarantine")) else {
+    let Some(quarantine) = dir.path.parent().filter(|it| it.ends_with(QUARANTINE_DIR)) else {
         return Ok(());
     };
     let Some(id) = owner_of(&dir)? else {
@@ -33,7 +34,10 @@ pub(super) fn dump(dir: &Path, arguments: &DumpArguments, lines: &mut Lines) -> 
         let (base, position) = journals.start();
         let block = journals.block.iter();
         let block = block.map(|it| (base, partial_block::range(position).start, it));
-        let entries = journals.entries.iter().filter(|(it, _)| it.kind != "roll");
+        let entries = journals
+            .entries
+            .iter()
+            .filter(|(it, _)| it.kind != EntryKind::Roll);
         let entries = entries.map(|(it, bytes)| (it.segment_base, it.position, bytes));
         let mut segments: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (base, position, bytes) in block.chain(entries) {
@@ -44,7 +48,7 @@ pub(super) fn dump(dir: &Path, arguments: &DumpArguments, lines: &mut Lines) -> 
         }
         for (base, writes) in segments {
             lines.begin(run)?;
-            let path = segment_path(&dir.path, base);
+            let path = dir.path.join(log_file_name(base));
             ReplayedSegment { path, writes }.dump(arguments, lines)?;
         }
     }

@@ -8,7 +8,8 @@ use std::io;
 use std::path::Path;
 
 use corelog_collections::InsertAll;
-use corelog_log::inspect::{Aborted, PartitionPlace, Summary, aborted_entries};
+use corelog_log::inspect::startup::log_file_name;
+use corelog_log::inspect::{ABORTED_EXTENSION, Aborted, PartitionPlace, Summary, aborted_entries};
 use corelog_protocol::kafka::{TransactionRecord, TransactionValue};
 use corelog_protocol::record::BatchView;
 use corelog_protocol::{
@@ -16,9 +17,8 @@ use corelog_protocol::{
 };
 
 use crate::log::batch_stream::{Batch, BatchStream};
-use crate::log::place::{PartitionDirectory, SegmentFile};
+use crate::log::place::PartitionDirectory;
 use crate::log::small_file::{LARGEST_INDEX, read_bounded};
-use crate::log::txn_index;
 
 /// Prefix of the transaction state topic's partition directories.
 pub(super) const STATE_DIRECTORY_PREFIX: &str = "__transaction_state-";
@@ -71,12 +71,9 @@ impl Checkpointed {
             return None;
         }
         let list = |base_offset: Offset, named: &Summary| {
-            let segment = SegmentFile {
-                path: dir.path.join(format!("{:020}.log", base_offset.get())),
-                base_offset,
-                bytes: 0,
-            };
-            let bytes = read_bounded(&txn_index::path_of(&segment), LARGEST_INDEX).ok()?;
+            let path = dir.path.join(log_file_name(base_offset));
+            let bytes =
+                read_bounded(&path.with_extension(ABORTED_EXTENSION), LARGEST_INDEX).ok()?;
             let entries = aborted_entries(&bytes).0.take(named.entries as usize);
             let entries: Vec<Aborted> = entries.collect::<Option<_>>()?;
             let found = Summary::of(&entries);

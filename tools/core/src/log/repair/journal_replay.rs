@@ -9,11 +9,11 @@ use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::Context;
 use corelog_collections::InsertAll;
-use corelog_log::inspect::JournalEntry;
+use corelog_log::inspect::startup::{EntryHeader, log_file_name};
 use corelog_protocol::Offset;
 use corelog_protocol::record::{BATCH_PREFIX_BYTES, split_batches};
 
@@ -40,7 +40,7 @@ pub(super) fn replay(
     }
     let mut write = |planned: BTreeMap<Offset, Writes<'_>>, which: &str| -> anyhow::Result<()> {
         for (base, writes) in planned.into_iter().filter(|it| !it.1.is_empty()) {
-            let file = segment_path(folder, base);
+            let file = folder.join(log_file_name(base));
             let bytes: usize = writes.iter().map(|it| it.1.len()).sum();
             let dir = journals.dir.display();
             let mut what = format!("restore {bytes} bytes from the journals in {dir}{which}");
@@ -127,7 +127,7 @@ impl Segments {
             return Ok(true);
         }
         // A torn block also spoils the batch that ends in it.
-        let (path, mut prefix) = (segment_path(folder, base), [0_u8; BATCH_PREFIX_BYTES]);
+        let (path, mut prefix) = (folder.join(log_file_name(base)), [0_u8; BATCH_PREFIX_BYTES]);
         match File::open(&path).and_then(|file| file.read_exact_at(&mut prefix, end)) {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(false),
             read => read.with_context(|| format!("cannot read {}", path.display()))?,
@@ -164,7 +164,7 @@ impl Segments {
 
     /// Whether the entry's offsets lie at another place by now: after a compaction, an interrupted
     /// repair, or a restore from another replica.
-    fn hold_elsewhere(&self, entry: &JournalEntry) -> bool {
+    fn hold_elsewhere(&self, entry: &EntryHeader) -> bool {
         let mut earlier = self.scans.range(..entry.next_offset).rev();
         let last = earlier.find_map(|(base, it)| Some((*base, it, it.parts.last()?.end)));
         last.is_some_and(|(base, scan, end)| {
@@ -172,10 +172,6 @@ impl Segments {
                 && (base != entry.segment_base || end < end_of(entry).1)
         })
     }
-}
-
-pub(crate) fn segment_path(folder: &Path, base: Offset) -> PathBuf {
-    folder.join(format!("{:020}.log", base.get()))
 }
 
 /// The pieces of `bytes`, which belong at `position`, that lie in none of the sorted `parts`.

@@ -1,12 +1,12 @@
 //! Closed segments that are missing or shortened. Their records were acknowledged, so only
 //! `--accept` gives them up.
 
+use corelog_log::inspect::startup::FIRST_DIRTY;
 use corelog_protocol::Offset;
 
 use crate::log::headers;
 use crate::log::manifest::{self, Hole};
 use crate::log::place::{PartitionDirectory, SegmentFile};
-use crate::log::small_file::FIRST_DIRTY;
 use crate::log::survey::SegmentScan;
 use crate::log::verify::journal::DurableState;
 

@@ -24,7 +24,6 @@ use corelog_log::inspect::{DATA_FOLDER, JOURNAL_FOLDER};
 use serde::Serialize;
 
 use self::checkpoints::Checkpoints;
-pub(super) use self::journal_replay::segment_path;
 use self::partition::Repair;
 pub(super) use self::partition::owner_of;
 pub(super) use self::set_aside::SetAside;

@@ -6,8 +6,11 @@ use std::path::Path;
 
 use anyhow::Context;
 use corelog_datadir::folder_check::check_metadata;
-use corelog_log::OffsetRanges;
+use corelog_log::inspect::startup::{
+    EPOCH_CHECKPOINT, FIRST_DIRTY, QUARANTINE_DIR, encode_epochs, log_file_name,
+};
 use corelog_log::inspect::{Aborted, Checkpointed, PartitionPlace, Summary};
+use corelog_log::{OffsetRanges, PARTITION_METADATA};
 use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TransactionOutcome};
 use corelog_types::TopicPartition;
 
@@ -26,14 +29,11 @@ use crate::log::headers::{self, Headers};
 use crate::log::manifest::{FOREIGN, foreign_segments, was_repaired};
 use crate::log::place::{PartitionDirectory, SegmentFile};
 use crate::log::small_file::{
-    FIRST_DIRTY, LARGEST_TEXT, epochs_contradicted, leader_epochs, read_bounded, topic_id,
+    LARGEST_TEXT, epochs_contradicted, leader_epochs, read_bounded, topic_id,
 };
 use crate::log::survey::{LogScan, SegmentScan, survey};
 use crate::log::swap::{SettledLog, Swap, SwapOutcome};
 use crate::log::{partial_block, txn_index};
-
-const METADATA: &str = "partition.metadata";
-const EPOCHS: &str = "leader-epoch-checkpoint";
 
 pub(super) struct Repair<'a> {
     pub(super) root: &'a Path,
@@ -91,7 +91,7 @@ impl Repair<'_> {
         let id = match owner_of(self.folder) {
             Ok(id) => id.or_else(|| assigned_to(self.root, &self.folder.name())),
             Err(error) => {
-                self.leave_unreadable(&self.folder.path.join(METADATA), &error);
+                self.leave_unreadable(&self.folder.path.join(PARTITION_METADATA), &error);
                 return Ok(());
             }
         };
@@ -520,19 +520,15 @@ impl Repair<'_> {
         (found, next_offset): (&[(LeaderEpoch, Offset)], Offset),
         quarantine: &Quarantine,
     ) -> anyhow::Result<()> {
-        let path = self.folder.path.join(EPOCHS);
+        let path = self.folder.path.join(EPOCH_CHECKPOINT);
         let Ok(bytes) = read_bounded(&path, LARGEST_TEXT) else {
             return Ok(());
         };
         let known = leader_epochs(&bytes);
         let agrees = known.is_ok_and(|known| epochs_agree(&known, found, next_offset));
         if !agrees && self.step(&path, "write it anew from the batches".to_owned()) {
-            let mut text = format!("0\n{}\n", found.len());
-            for (epoch, offset) in found {
-                text.push_str(&format!("{epoch} {offset}\n"));
-            }
             quarantine.keep(&path)?;
-            replace(&path, text.as_bytes())?;
+            replace(&path, encode_epochs(found).as_bytes())?;
         }
         Ok(())
     }
@@ -547,7 +543,7 @@ impl Repair<'_> {
         quarantine: &Quarantine,
     ) -> anyhow::Result<()> {
         let (segment_base, position) = repaired.last.unwrap_or((Offset::ZERO, 0));
-        let path_of = |base: Offset| self.folder.path.join(format!("{:020}.log", base.get()));
+        let path_of = |base: Offset| self.folder.path.join(log_file_name(base));
         if checkpoints.suspicion(id).is_none() && repaired.loss.is_none() {
             // Nothing to do if no checkpoint has the partition (the broker adopts its files), or if
             // the checkpoint already matches.
@@ -650,14 +646,14 @@ fn write_markers(
 /// `None` if the directory's `partition.metadata` is missing or corrupt.
 pub(crate) fn owner_of(dir: &PartitionDirectory) -> io::Result<Option<TopicPartition>> {
     use io::ErrorKind::{InvalidData, NotFound};
-    let text = match read_bounded(&dir.path.join(METADATA), LARGEST_TEXT) {
+    let text = match read_bounded(&dir.path.join(PARTITION_METADATA), LARGEST_TEXT) {
         Err(error) if matches!(error.kind(), NotFound | InvalidData) => return Ok(None),
         text => text?,
     };
     let name = dir.name();
     Ok(name.rsplit_once('-').and_then(|(_, rest)| {
         // In quarantine, a time and a cause follow the index.
-        let index = match dir.path.parent()?.ends_with("quarantine") {
+        let index = match dir.path.parent()?.ends_with(QUARANTINE_DIR) {
             true => rest.split('.').next()?,
             false => rest,
         };

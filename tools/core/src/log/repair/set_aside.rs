@@ -5,27 +5,26 @@
 //! checkpoint.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use corelog_collections::DynSort;
 use corelog_log::ShardFile;
-use corelog_log::inspect::{
-    BLOCK, Checkpoint, GROUP_HEADER_BYTES, JournalEntry, JournalGroup, PartitionPlace,
-    START_CHECKPOINT, saved_blocks,
-};
+use corelog_log::inspect::startup::{EntryHeader, EntryKind, GroupHeader, ScannedRing};
+use corelog_log::inspect::{Checkpoint, PartitionPlace, START_CHECKPOINT, saved_blocks};
 use corelog_protocol::Offset;
 use corelog_protocol::record::split_batches;
 use corelog_types::TopicPartition;
-use crc32c::crc32c;
 
 use super::UNREADABLE_REMEDY;
+use crate::log::journal_file::JournalFile;
 use crate::log::partial_block;
 use crate::log::place::list;
 
 /// An entry with the bytes that it carries.
-pub(super) type Entry = (JournalEntry, Vec<u8>);
+pub(super) type Entry = (EntryHeader, Vec<u8>);
 
 /// One partition in the run whose journals were set aside.
 #[derive(Default)]
@@ -49,10 +48,8 @@ struct Journal {
     place: Option<PartitionPlace>,
     /// Whether each group is intact, and its usable entries.
     groups: BTreeMap<u64, (bool, Vec<Entry>)>,
-    /// The ring's entries, by the sequence of their copy.
-    copies: BTreeMap<u64, Vec<Entry>>,
-    /// The copies up to this one are in groups.
-    redundant_copy: u64,
+    /// The ring's entries that are in no group.
+    copies: Vec<Entry>,
 }
 
 impl SetAside {
@@ -94,7 +91,9 @@ impl SetAside {
                     (journal.place.as_ref()).map_or(applied_at_start, |it| it.applied_sequence);
                 match file {
                     ShardFile::CACHE_RING => journal.add_copies(&read(path)?, run, id, applied),
-                    _ => journal.add_groups(&read(path)?, run, id),
+                    _ => journal
+                        .add_groups(path, run, id)
+                        .map_err(unreadable(path))?,
                 }
             }
         }
@@ -144,7 +143,7 @@ impl SetAside {
             }
             unbroken = unbroken.max(sequence);
             for (entry, bytes) in entries {
-                if entry.kind == "block" {
+                if entry.kind == EntryKind::Block {
                     self.offer_block(bytes);
                 } else if sequence > applied {
                     self.log_start = self.log_start.max(entry.log_start);
@@ -152,9 +151,7 @@ impl SetAside {
                 }
             }
         }
-        let copies = journal.copies.into_iter();
-        let copies = copies.filter(|(sequence, _)| *sequence > journal.redundant_copy);
-        for copy in copies.flat_map(|(_, entries)| entries) {
+        for copy in journal.copies {
             let end = self.entries.last().map_or(self.start(), |it| end_of(&it.0));
             if start_of(&copy.0) == end {
                 self.push(copy);
@@ -163,7 +160,10 @@ impl SetAside {
     }
 
     fn push(&mut self, (entry, bytes): Entry) {
-        if !matches!(entry.kind, "append" | "extent" | "roll") {
+        if !matches!(
+            entry.kind,
+            EntryKind::Append | EntryKind::Extent | EntryKind::Roll
+        ) {
             return;
         }
         // The log was truncated by a checkpoint that is lost.
@@ -183,66 +183,57 @@ impl Journal {
         Some((place.next_offset, goes_on, place.log_start))
     }
 
-    fn entries_after(&self, applied: u64) -> impl Iterator<Item = &JournalEntry> {
+    fn entries_after(&self, applied: u64) -> impl Iterator<Item = &EntryHeader> {
         let groups = self.groups.range((Excluded(applied), Unbounded));
         let groups = groups.flat_map(|(_, (_, entries))| entries);
-        groups.chain(self.copies.values().flatten()).map(|it| &it.0)
+        groups.chain(&self.copies).map(|it| &it.0)
     }
 
-    fn add_groups(&mut self, file: &[u8], run: (u64, u64), id: TopicPartition) {
-        for at in (0..file.len()).step_by(BLOCK) {
-            let group = JournalGroup::decode(&file[at..]);
-            let Some(group) = group.filter(|it| (it.generation(), it.salt()) == run) else {
-                continue;
-            };
-            let body = &file[at + GROUP_HEADER_BYTES..];
-            let body = body.get(..group.body_length() as usize).unwrap_or(body);
-            let is_intact = crc32c(body) == group.body_crc();
-            let entries = group.entries(body).map_while(|entry| entry);
-            let entries = entries
+    fn add_groups(&mut self, path: &Path, run: (u64, u64), id: TopicPartition) -> io::Result<()> {
+        let mut file = JournalFile::open(path)?;
+        while let Some(group) = file.next(|it| (it.generation, it.salt) == run)? {
+            let (header, is_intact) = (group.header, group.is_intact);
+            let entries = (group.entries().map_while(Result::ok))
                 .filter(|(entry, _)| entry.topic_partition == id)
                 .filter(|(entry, bytes)| is_intact || is_unharmed(entry, bytes))
                 .map(|(entry, bytes)| (entry, bytes.to_vec()));
             // Earlier builds wrote some groups twice.
-            if is_intact || !self.groups.contains_key(&group.sequence()) {
+            if is_intact || !self.groups.contains_key(&header.sequence) {
                 let found = (is_intact, entries.collect());
-                self.groups.insert(group.sequence(), found);
+                self.groups.insert(header.sequence, found);
             }
-            let written = group.flushed_sequence().max(group.written_sequence());
+            let written = header.flushed_sequence.max(header.written_sequence);
             self.written = self.written.max(written);
         }
+        Ok(())
     }
 
-    fn add_copies(&mut self, ring: &[u8], run: (u64, u64), id: TopicPartition, applied: u64) {
-        let copies = JournalGroup::copies_in(ring);
-        for (_, copy, body) in copies.filter(|(_, it, _)| (it.generation(), it.salt()) == run) {
-            let entries = copy.copied_entries(body).zip(copy.entries(body).flatten());
-            let entries = entries
-                .filter(|((entry, group), _)| entry.topic_partition == id && *group > applied)
-                .map(|((entry, _), (_, bytes))| (entry, bytes.to_vec()));
-            self.copies.insert(copy.sequence(), entries.collect());
-            self.redundant_copy = self.redundant_copy.max(copy.flushed_sequence());
-            self.written = self.written.max(copy.written_sequence());
-        }
+    fn add_copies(&mut self, bytes: &[u8], run: (u64, u64), id: TopicPartition, applied: u64) {
+        let mut ring = ScannedRing::default();
+        ring.add(bytes, |it| (it.generation, it.salt) == run);
+        let copies = ring.appends();
+        let copies = copies.filter(|it| it.entry.topic_partition == id && it.first_group > applied);
+        self.copies = copies.map(|it| (it.entry, it.bytes.to_vec())).collect();
+        self.written = self.written.max(ring.written_sequence());
     }
 }
 
 /// The segment and the position at which an entry begins.
-pub(super) fn start_of(entry: &JournalEntry) -> (Offset, u64) {
+pub(super) fn start_of(entry: &EntryHeader) -> (Offset, u64) {
     (entry.segment_base, entry.position)
 }
 
 /// Where the entry after this one begins.
-pub(super) fn end_of(entry: &JournalEntry) -> (Offset, u64) {
+pub(super) fn end_of(entry: &EntryHeader) -> (Offset, u64) {
     match entry.kind {
-        "roll" => (entry.next_offset, 0),
+        EntryKind::Roll => (entry.next_offset, 0),
         _ => (entry.segment_base, entry.position + u64::from(entry.length)),
     }
 }
 
 /// Whether an entry of a corrupt group can be used. Its header has a CRC of its own, and confirms
 /// the fields that the CRCs of its batches leave out.
-fn is_unharmed(entry: &JournalEntry, bytes: &[u8]) -> bool {
+fn is_unharmed(entry: &EntryHeader, bytes: &[u8]) -> bool {
     let end = split_batches(bytes).try_fold(entry.base_offset, |next, batch| {
         let batch = batch.ok()?;
         let is_intact = batch.verify_crc().is_ok()
@@ -250,7 +241,7 @@ fn is_unharmed(entry: &JournalEntry, bytes: &[u8]) -> bool {
             && batch.partition_leader_epoch() == Some(entry.leader_epoch);
         is_intact.then(|| batch.next_offset())
     });
-    entry.kind != "append" || end == Some(entry.next_offset)
+    entry.kind != EntryKind::Append || end == Some(entry.next_offset)
 }
 
 /// The generation and the salt of the run that was set aside in `dir`.
@@ -273,8 +264,8 @@ fn run_of(dir: &Path, files: &[PathBuf]) -> anyhow::Result<Option<(u64, u64)>> {
     // A startup without that checkpoint has named the directory after the next generation.
     let mut newest = None;
     for path in with_extension(files, "journal") {
-        let first = JournalGroup::decode(&read(path)?);
-        newest = newest.max(first.map(|it| (it.generation(), it.salt())));
+        let first = GroupHeader::decode(&read(path)?);
+        newest = newest.max(first.map(|it| (it.generation, it.salt)));
     }
     Ok(newest.filter(|(generation, _)| *generation >= named.saturating_sub(1)))
 }
@@ -285,10 +276,10 @@ fn with_extension<'a>(files: &'a [PathBuf], name: &'a str) -> impl Iterator<Item
 }
 
 fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
-    std::fs::read(path).map_err(|error| {
-        anyhow::anyhow!(
-            "cannot read {}: {error}; {UNREADABLE_REMEDY}",
-            path.display()
-        )
-    })
+    std::fs::read(path).map_err(unreadable(path))
+}
+
+fn unreadable(path: &Path) -> impl Fn(io::Error) -> anyhow::Error {
+    let path = path.display();
+    move |error| anyhow::anyhow!("cannot read {path}: {error}; {UNREADABLE_REMEDY}")
 }

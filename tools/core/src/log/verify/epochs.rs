@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use corelog_log::inspect::PartitionPlace;
+use corelog_log::inspect::startup::EPOCH_CHECKPOINT;
 use corelog_protocol::{LeaderEpoch, Offset};
 
 use super::finding::Finding;
@@ -16,7 +17,7 @@ pub(super) fn finding(
     batches: &[(LeaderEpoch, Offset, Offset)],
     known: DurableState<'_>,
 ) -> Option<Finding> {
-    let path = dir.join("leader-epoch-checkpoint");
+    let path = dir.join(EPOCH_CHECKPOINT);
     let entries = match read_bounded(&path, LARGEST_TEXT) {
         Ok(bytes) if bytes.iter().all(|byte| *byte == 0) => {
             return Some(torn(&path, "it is empty"));

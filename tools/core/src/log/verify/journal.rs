@@ -3,29 +3,25 @@
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use corelog_collections::{DynSort, InsertAll};
 use corelog_log::ShardFile;
+use corelog_log::inspect::startup::{
+    EntryKind, GroupHeader, Hole, ProgressFile, ScannedBody, ScannedGroup, ScannedRing, find_holes,
+};
 use corelog_log::inspect::{
-    BLOCK, Checkpoint, GROUP_HEADER_BYTES, JournalGroup, PartitionPlace, START_CHECKPOINT,
-    SegmentManifest, saved_blocks,
+    BLOCK, Checkpoint, PartitionPlace, START_CHECKPOINT, SegmentManifest, saved_blocks,
 };
 use corelog_protocol::{Offset, ShardId};
 use corelog_types::TopicPartition;
-use crc32c::crc32c_append;
 
 use super::finding::{Finding, Findings};
 use super::progress::Progress;
+use crate::log::journal_file::{Group, JournalFile};
 use crate::log::partial_block;
 use crate::log::small_file::{LARGEST_CHECKPOINT, LARGEST_RING, read_bounded};
-
-const WINDOW_BYTES: usize = 4 << 20;
-/// For a larger journal group, only the first entries are read.
-const LARGEST_BODY: u64 = 256 << 20;
 
 /// The state recorded in the journal directory.
 #[derive(Debug, Default)]
@@ -55,21 +51,13 @@ pub(crate) struct JournalState {
 }
 
 /// A partition's journaled changes since its checkpoint.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct JournalUpdates {
     /// The newest log start.
     log_start: Offset,
     /// The log end with the newest append.
     next_offset: Offset,
     is_deleted: bool,
-}
-
-impl JournalUpdates {
-    const NONE: Self = Self {
-        log_start: Offset::ZERO,
-        next_offset: Offset::ZERO,
-        is_deleted: false,
-    };
 }
 
 /// A partition's state according to checkpoints and journals. Empty by default, as for Kafka's
@@ -120,22 +108,13 @@ struct Shard {
     has_checkpoint: bool,
     covered: u64,
     flushed: u64,
-    groups: Vec<Group>,
+    groups: Vec<ScannedGroup>,
     files: Vec<PathBuf>,
     /// The progress file says that the ring has copies, and the shard has not stopped cleanly.
     needs_ring: bool,
-    /// The sequences of the ring's intact copies, and the last one that is redundant.
-    copies: BTreeSet<u64>,
-    redundant_copy: u64,
-}
-
-#[derive(Debug)]
-struct Group {
-    sequence: u64,
-    is_intact: bool,
-    /// The index of the file that contains it.
-    file: usize,
-    position: u64,
+    has_copies: bool,
+    /// The first copy that the ring lacks before its newest.
+    missing_copy: Option<u64>,
 }
 
 /// Verifies all files of a journal directory.
@@ -165,8 +144,10 @@ pub(super) fn check(
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let checked = match ShardFile::of(path) {
             Some((shard, ShardFile::Checkpoint)) => found.overlay(shard.get(), path),
-            Some((_, ShardFile::CACHE_RING)) => found.ring(path, progress),
-            Some((shard, ShardFile::Journal(_))) => found.journal(shard.get(), path, progress),
+            Some((shard, ShardFile::CACHE_RING)) => found.ring(shard.get(), path, progress),
+            Some((shard, ShardFile::Journal(_))) => found
+                .journal(shard.get(), path, progress)
+                .map_err(|error| format!("it cannot be read: {error}")),
             Some((_, ShardFile::SavedBlocks)) => found.blocks(path),
             None if name == START_CHECKPOINT
                 || name == "start.identity"
@@ -236,7 +217,7 @@ impl JournalState {
         self.has_uncovered_copies
             || self.shards.values().any(|shard| {
                 let mut groups = shard.groups.iter();
-                shard.flushed > shard.covered || groups.any(|group| group.sequence > shard.covered)
+                shard.flushed > shard.covered || groups.any(|it| it.header.sequence > shard.covered)
             })
     }
 
@@ -289,6 +270,10 @@ impl JournalState {
         start.is_some_and(|start| (start.generation, start.salt) == (generation, salt))
     }
 
+    fn is_of(&self, shard: u16, group: &GroupHeader) -> bool {
+        group.shard == shard && self.is_current(group.generation, group.salt)
+    }
+
     fn blocks(&mut self, path: &Path) -> Result<(), String> {
         let bytes = read_bounded(path, LARGEST_CHECKPOINT).map_err(|error| error.to_string())?;
         let (generation, salt, blocks) = saved_blocks(&bytes).ok_or("it is damaged")?;
@@ -303,12 +288,13 @@ impl JournalState {
     /// The record is never fsynced, so an invalid one is no damage.
     fn progress(&mut self, path: &Path) -> Result<(), String> {
         let bytes = read_bounded(path, LARGEST_CHECKPOINT).map_err(|error| error.to_string())?;
-        if let Some(record) = JournalGroup::decode(&bytes)
-            && self.is_current(record.generation(), record.salt())
+        if let Some(record) = GroupHeader::decode(&bytes)
+            && self.is_current(record.generation, record.salt)
         {
-            let known = self.shards.entry(record.shard()).or_default();
-            known.flushed = known.flushed.max(record.flushed_sequence());
-            known.needs_ring = record.entry_count() > 0 && record.body_crc() == 0;
+            let known = self.shards.entry(record.shard).or_default();
+            known.flushed = known.flushed.max(record.flushed_sequence);
+            known.needs_ring =
+                ProgressFile::has_copies(&record) && ProgressFile::last_group(&record).is_none();
         }
         Ok(())
     }
@@ -352,151 +338,95 @@ impl JournalState {
     }
 
     /// Applies the appends in a page cache ring. It is never fsynced, so an invalid copy is no damage.
-    fn ring(&mut self, path: &Path, progress: &Progress) -> Result<(), String> {
+    fn ring(&mut self, shard: u16, path: &Path, progress: &Progress) -> Result<(), String> {
         let bytes = read_bounded(path, LARGEST_RING).map_err(|error| error.to_string())?;
         progress.add(bytes.len() as u64);
-        let copies = JournalGroup::copies_in(&bytes);
-        let copies: Vec<_> = copies
-            .filter(|(_, copy, _)| self.is_current(copy.generation(), copy.salt()))
-            .collect();
-        for (_, copy, _) in &copies {
-            let known = self.shards.entry(copy.shard()).or_default();
-            known.copies.insert(copy.sequence());
-            known.redundant_copy = known.redundant_copy.max(copy.flushed_sequence());
-        }
-        let redundant = copies.iter().map(|it| it.1.flushed_sequence()).max();
-        let needed = copies.iter().filter(|it| Some(it.1.sequence()) > redundant);
-        for (_, copy, body) in needed {
-            let covered = self.shards.get(&copy.shard()).map_or(0, |it| it.covered);
-            for (entry, first_group) in copy.copied_entries(body) {
-                let id = entry.topic_partition;
-                let is_covered = match self.overlaid.get(&id) {
-                    Some(owners) => (owners.get(&copy.shard())).is_none_or(|it| first_group <= *it),
-                    // A later checkpoint would name the partition unless it was deleted.
-                    None => copy.written_sequence() < covered,
-                };
-                if !is_covered {
-                    self.touched.insert(id);
-                    self.has_uncovered_copies = true;
-                    let update = self.updates.entry(id).or_insert(JournalUpdates::NONE);
-                    update.next_offset = update.next_offset.max(entry.next_offset);
-                }
+        let mut ring = ScannedRing::default();
+        ring.add(&bytes, |copy| self.is_of(shard, copy));
+        let known = self.shards.entry(shard).or_default();
+        (known.has_copies, known.missing_copy) = (!ring.is_empty(), ring.first_missing());
+        for copy in ring.appends() {
+            let id = copy.entry.topic_partition;
+            let is_covered = match self.overlaid.get(&id) {
+                Some(owners) => owners.get(&shard).is_none_or(|it| copy.first_group <= *it),
+                // A later checkpoint would name the partition unless it was deleted.
+                None => copy.written_sequence < known.covered,
+            };
+            if !is_covered {
+                self.touched.insert(id);
+                self.has_uncovered_copies = true;
+                let update = self.updates.entry(id).or_default();
+                update.next_offset = update.next_offset.max(copy.entry.next_offset);
             }
         }
         Ok(())
     }
 
     /// Collects the groups of this generation.
-    fn journal(&mut self, shard: u16, path: &Path, progress: &Progress) -> Result<(), String> {
-        let unreadable = |error: io::Error| format!("it cannot be read: {error}");
-        let file = File::open(path).map_err(unreadable)?;
-        let length = file.metadata().map_err(unreadable)?.len();
+    fn journal(&mut self, shard: u16, path: &Path, progress: &Progress) -> io::Result<()> {
+        let mut file = JournalFile::open(path)?;
         let known = self.shards.entry(shard).or_default();
         known.files.push(path.to_owned());
         let covered = known.covered;
-        let mut window = vec![0; WINDOW_BYTES];
-        let mut position = 0;
-        let mut next = 0;
-        while position < length {
-            let read = file.read_at(&mut window, position).map_err(unreadable)?;
-            if read == 0 {
-                break;
-            }
-            for at in (0..read).step_by(BLOCK) {
-                let here = position + at as u64;
-                let group = window.get(at..read.min(at + GROUP_HEADER_BYTES));
-                let group = group.and_then(JournalGroup::decode);
-                let Some(group) = group.filter(|_| here >= next) else {
-                    continue;
-                };
-                if self.is_current(group.generation(), group.salt()) && group.shard() == shard {
-                    let is_intact = body_is_intact(&file, here, &group).map_err(unreadable)?;
-                    let is_covered = group.sequence() <= covered;
-                    self.listen(&file, here, &group, is_covered)
-                        .map_err(unreadable)?;
-                    let known = self.shards.entry(shard).or_default();
-                    known.groups.push(Group {
-                        sequence: group.sequence(),
-                        is_intact,
-                        file: known.files.len() - 1,
-                        position: here,
-                    });
-                    known.flushed = known.flushed.max(group.flushed_sequence());
-                    next = here + group.padded_bytes();
-                }
-            }
-            position += read as u64;
-            progress.add(read as u64);
+        while let Some(group) = file.next(|it| self.is_of(shard, it))? {
+            self.apply(&group, group.header.sequence <= covered);
+            let known = self.shards.entry(shard).or_default();
+            known.flushed = known.flushed.max(group.header.flushed_sequence);
+            known.groups.push(ScannedGroup {
+                header: group.header,
+                body: match group.is_intact {
+                    true => ScannedBody::Intact,
+                    false => ScannedBody::Damaged {
+                        named: BTreeSet::new(),
+                        all_named: false,
+                    },
+                },
+                file: known.files.len() - 1,
+                position: group.position,
+            });
         }
+        progress.add(file.length);
         Ok(())
     }
 
-    /// Applies a group's entries. Entry headers have their own checksums, so the intact ones of a
-    /// corrupt group are used too.
-    fn listen(
-        &mut self,
-        file: &File,
-        position: u64,
-        group: &JournalGroup,
-        is_covered: bool,
-    ) -> io::Result<()> {
-        let start = position + GROUP_HEADER_BYTES as u64;
-        let left = file.metadata()?.len().saturating_sub(start);
-        let held = u64::from(group.body_length()).min(left).min(LARGEST_BODY);
-        let mut body = vec![0; usize::try_from(held).unwrap_or(0)];
-        file.read_exact_at(&mut body, start)?;
-        for (entry, bytes) in group.entries(&body).map_while(|entry| entry) {
+    /// Applies a group's readable entries.
+    fn apply(&mut self, group: &Group, is_covered: bool) {
+        for (entry, bytes) in group.entries().map_while(Result::ok) {
             let id = entry.topic_partition;
             self.touched.insert(id);
             if entry.position.is_multiple_of(BLOCK as u64) {
                 self.record_saved(id, bytes);
             }
             let applied = match self.overlaid.get(&id) {
-                Some(owners) => owners.get(&group.shard()).copied(),
+                Some(owners) => owners.get(&group.header.shard).copied(),
                 None => Some(self.places.get(&id).map_or(0, |it| it.applied_sequence)),
             };
             // Without it, the partition has moved to another shard.
             let Some(applied) = applied.filter(|_| !is_covered) else {
                 continue;
             };
-            let update = self.updates.entry(id).or_insert(JournalUpdates::NONE);
+            let update = self.updates.entry(id).or_default();
             update.log_start = update.log_start.max(entry.log_start);
             // A partition's checkpoint may be ahead of its shard's after it was truncated or left
             // the shard.
-            if matches!(entry.kind, "append" | "extent") && group.sequence() > applied {
+            let is_append = matches!(entry.kind, EntryKind::Append | EntryKind::Extent);
+            if is_append && group.header.sequence > applied {
                 update.next_offset = update.next_offset.max(entry.next_offset);
             }
-            update.is_deleted |= entry.kind == "delete";
+            update.is_deleted |= entry.kind == EntryKind::Delete;
         }
-        Ok(())
     }
-}
-
-fn body_is_intact(file: &File, position: u64, group: &JournalGroup) -> io::Result<bool> {
-    let length = group.body_length() as usize;
-    let mut bytes = vec![0; (1 << 20).min(length)];
-    let (mut crc, mut done) = (0, 0);
-    let start = position + GROUP_HEADER_BYTES as u64;
-    while done < length {
-        let step = bytes.len().min(length - done);
-        let read = file.read_at(&mut bytes[..step], start + done as u64)?;
-        if read == 0 {
-            return Ok(false);
-        }
-        crc = crc32c_append(crc, &bytes[..read]);
-        done += read;
-    }
-    Ok(crc == group.body_crc())
 }
 
 impl Shard {
     /// The copies that the ring lacks, if any.
     fn ring_problem(&self) -> Option<String> {
-        let Some(&newest) = self.copies.last() else {
-            return self.needs_ring.then(|| "all copies are missing".to_owned());
-        };
-        let missing = (self.redundant_copy + 1..newest).find(|it| !self.copies.contains(it))?;
-        Some(format!("copy {missing} is missing or damaged"))
+        match self.missing_copy {
+            Some(copy) => Some(format!("copy {copy} is missing or damaged")),
+            None => {
+                (self.needs_ring && !self.has_copies).then(|| "all copies are missing".to_owned())
+            }
+        }
     }
 
     /// Returns whether any group after the checkpoint, up to the last fsynced one, is missing or
@@ -505,45 +435,28 @@ impl Shard {
         const REMEDY: &str = "start the broker: it serves every partition that is in no doubt, and \
                             names the others";
         // Among groups with the same sequence number, prefer the intact one.
-        self.groups
-            .dyn_sort_by_key(|group| (group.sequence, !group.is_intact));
-        self.groups.dedup_by_key(|group| group.sequence);
-        let mut is_in_doubt = false;
-        let mut add_problem = |file: usize, position: Option<u64>, problem: String| {
+        let groups = &mut self.groups;
+        groups.dyn_sort_by_key(|group| (group.header.sequence, !group.is_intact()));
+        groups.dedup_by_key(|group| group.header.sequence);
+        let holes = find_holes(groups, self.covered, self.flushed, "", |_| String::new());
+        for &Hole { first, last, .. } in &holes {
+            // The damaged group, or the one after the missing ones.
+            let group = groups.get(groups.partition_point(|it| it.header.sequence < first));
+            let group = group.filter(|it| it.header.sequence <= self.flushed);
+            let damaged = group.filter(|it| it.header.sequence == first);
+            let problem = match damaged {
+                Some(_) => format!("group {first} is damaged"),
+                None if first == last => format!("group {first} is missing"),
+                None => format!("groups {first} to {last} are missing"),
+            };
             let what = format!("{problem}, although flushed and not yet in the segments");
-            let path = self.files.get(file).map_or(dir, PathBuf::as_path);
+            let file = self.files.get(group.map_or(0, |it| it.file));
             let finding = Finding {
-                position,
-                ..Finding::damage(path, what)
+                position: damaged.map(|it| it.position),
+                ..Finding::damage(file.map_or(dir, PathBuf::as_path), what)
             };
             findings.add(finding.with_remedy(REMEDY));
-            is_in_doubt = true;
-        };
-        let missing = |next: u64, last: u64| match last - next {
-            0 => format!("group {next} is missing"),
-            _ => format!("groups {next} to {last} are missing"),
-        };
-        let mut next = self.covered + 1;
-        for group in &self.groups {
-            let sequence = group.sequence;
-            if sequence < next {
-                continue;
-            }
-            if sequence > self.flushed {
-                break;
-            }
-            if sequence > next {
-                add_problem(group.file, None, missing(next, sequence - 1));
-            }
-            if !group.is_intact {
-                let problem = format!("group {sequence} is damaged");
-                add_problem(group.file, Some(group.position), problem);
-            }
-            next = sequence + 1;
         }
-        if next <= self.flushed {
-            add_problem(0, None, missing(next, self.flushed));
-        }
-        is_in_doubt
+        !holes.is_empty()
     }
 }

@@ -17,8 +17,9 @@ use std::time::Instant;
 
 use corelog_collections::{DynSort, InsertAll};
 use corelog_datadir::folder_check::Assignment;
-use corelog_log::ShardFile;
+use corelog_log::inspect::startup::{EPOCH_CHECKPOINT, FIRST_DIRTY, SIDECAR_EXTENSIONS};
 use corelog_log::inspect::{Checkpoint, DATA_FOLDER, JOURNAL_FOLDER, START_CHECKPOINT};
+use corelog_log::{LOST_OFFSETS, PARTITION_METADATA, ShardFile};
 use corelog_protocol::PartitionIndex;
 use corelog_types::TopicPartition;
 use serde::Serialize;
@@ -278,7 +279,7 @@ impl Verify<'_> {
             self.findings.add(Finding::note(&dir.path, what));
             return None;
         };
-        let path = dir.path.join("partition.metadata");
+        let path = dir.path.join(PARTITION_METADATA);
         match read_bounded(&path, LARGEST_TEXT) {
             Ok(bytes) => match topic_id(&bytes) {
                 Some(topic_id) => Some(TopicPartition {
@@ -338,10 +339,10 @@ impl Verify<'_> {
     fn others(&mut self, dir: &PartitionDirectory) {
         /// Names of Kafka's and our files.
         const KNOWN: [&str; 5] = [
-            corelog_log::LOST_OFFSETS,
-            "partition.metadata",
-            "leader-epoch-checkpoint",
-            "cleaner-offset-checkpoint",
+            LOST_OFFSETS,
+            PARTITION_METADATA,
+            EPOCH_CHECKPOINT,
+            FIRST_DIRTY,
             ".kafka_cleanshutdown",
         ];
         /// Left by an operation that was interrupted; startup removes or finishes it.
@@ -359,7 +360,7 @@ impl Verify<'_> {
                 continue;
             } else if TRANSIENT.contains(&last) {
                 "an operation that was cut short left it; the next start takes care of it"
-            } else if ["index", "timeindex", "txnindex", "checksums"].contains(&extension) {
+            } else if SIDECAR_EXTENSIONS.contains(&extension) {
                 if bases.contains(stem) {
                     continue;
                 }
@@ -373,38 +374,30 @@ impl Verify<'_> {
 
     fn file(&mut self, path: &Path) -> anyhow::Result<()> {
         let remedy = repair_command(path.parent().unwrap_or(path));
-        if let Some(segment) = segment_of(path)?.or(swap_of(path)?) {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let extension = path.extension().unwrap_or_default().to_string_lossy();
+        let segment = match &*extension {
+            "index" | "timeindex" | "txnindex" => segment_of(&path.with_extension("log"))?,
+            _ => segment_of(path)?.or(swap_of(path)?),
+        };
+        if let Some(segment) = segment {
             self.check(DurableState::default(), &remedy, false)
                 .segment(&segment, true);
             return Ok(());
         }
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let extension = path.extension().unwrap_or_default().to_string_lossy();
         match &*extension {
-            "index" | "timeindex" => {
-                let log = path.with_extension("log");
-                match segment_of(&log)? {
-                    Some(segment) => self
-                        .check(DurableState::default(), &remedy, false)
-                        .segment(&segment, true),
-                    None => self.lone_index(path, &remedy),
-                }
-            }
+            "index" | "timeindex" => self.lone_index(path, &remedy),
             "txnindex" => {
-                let Some(segment) = segment_of(&path.with_extension("log"))? else {
-                    return Err(NotALog::new(path, "cannot be checked without its segment").into());
-                };
-                self.check(DurableState::default(), &remedy, false)
-                    .segment(&segment, true);
+                return Err(NotALog::new(path, "cannot be checked without its segment").into());
             }
             "checkpoint" => self.lone_checkpoint(path)?,
-            _ if name == "leader-epoch-checkpoint" => {
+            _ if name == EPOCH_CHECKPOINT => {
                 let bytes = read_bounded(path, LARGEST_TEXT)?;
                 if let Err(problem) = leader_epochs(&bytes) {
                     self.findings.add(Finding::damage(path, problem));
                 }
             }
-            _ if name == "partition.metadata" => {
+            _ if name == PARTITION_METADATA => {
                 if topic_id(&read_bounded(path, LARGEST_TEXT)?).is_none() {
                     let what = "it names no topic id";
                     self.findings.add(Finding::damage(path, what));

@@ -4,6 +4,7 @@ use std::io::{self, BufRead};
 use std::ops::Range;
 use std::path::Path;
 
+use corelog_log::inspect::startup::{FIRST_DIRTY, log_file_name};
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchView};
 use corelog_protocol::{LeaderEpoch, Offset};
 use serde::Serialize;
@@ -20,7 +21,6 @@ use crate::log::manifest::{self, Hole};
 use crate::log::partial_block;
 use crate::log::place::{PartitionDirectory, SegmentFile};
 use crate::log::sequential::SequentialFile;
-use crate::log::small_file::FIRST_DIRTY;
 use crate::log::swap::{SettledLog, Swap, SwapOutcome};
 use crate::log::txn_index::{Transactions, TxnIndexCheck};
 
@@ -171,9 +171,7 @@ impl PartitionCheck<'_> {
         let active = active.find(|segment| segment.base_offset == place.segment_base);
         let held = active.map_or(0, |segment| segment.bytes);
         if held < place.position {
-            let path = dir
-                .path
-                .join(format!("{:020}.log", place.segment_base.get()));
+            let path = dir.path.join(log_file_name(place.segment_base));
             let what = format!(
                 "it is shorter than the {} bytes that the checkpoint says it holds ({})",
                 place.position,
@@ -585,9 +583,7 @@ impl PartitionCheck<'_> {
         };
         let is_closed = last.base_offset < place.segment_base;
         if is_closed && place.position == 0 && next < place.segment_base && !self.end_is_lost {
-            let path = dir
-                .path
-                .join(format!("{:020}.log", place.segment_base.get()));
+            let path = dir.path.join(log_file_name(place.segment_base));
             self.hole(&path, next, place.segment_base);
         }
     }
