@@ -1,6 +1,6 @@
 //! Dump output, as text or as one JSON document per line.
 
-use std::fmt::Display;
+use std::fmt;
 use std::io::{self, BufWriter, Stdout};
 use std::path::{Path, PathBuf};
 
@@ -16,17 +16,32 @@ pub(super) struct Lines {
     met_damage: bool,
 }
 
-#[derive(Serialize)]
-struct Document<'a, T> {
-    file: &'a Path,
-    kind: &'static str,
-    #[serde(flatten)]
-    item: &'a T,
+/// Prints one item of this kind. Its JSON document has the fields in this order, and its text names
+/// them. A field after the semicolon is left out of the document if it is `None`.
+macro_rules! item {
+    ($lines:expr, $kind:expr, $text:literal, $($name:ident = $value:expr),+ $(,)? $(; $optional:ident)?) => {{
+        let ($($name,)+) = ($(&$value,)+);
+        $lines.print($kind, format_args!($text), &|document| {
+            $(document.add(stringify!($name), $name)?;)+
+            $(if $optional.is_some() {
+                document.add(stringify!($optional), &$optional)?;
+            })?
+            Ok(())
+        })
+    }};
 }
+pub(super) use item;
 
-#[derive(Serialize)]
-struct Remark<'a> {
-    remark: &'a str,
+/// A JSON object without its closing brace.
+pub(super) struct Document(Vec<u8>);
+
+impl Document {
+    pub(super) fn add(&mut self, name: &str, value: &impl Serialize) -> io::Result<()> {
+        self.0.push(if self.0.is_empty() { b'{' } else { b',' });
+        serde_json::to_writer(&mut self.0, name)?;
+        self.0.push(b':');
+        Ok(serde_json::to_writer(&mut self.0, value)?)
+    }
 }
 
 impl Lines {
@@ -48,44 +63,38 @@ impl Lines {
         }
     }
 
-    pub(super) fn item<T: Serialize + Display>(
+    /// See [`item`].
+    pub(super) fn print(
         &mut self,
-        kind: &'static str,
-        item: &T,
+        kind: &str,
+        text: fmt::Arguments<'_>,
+        add_fields: &dyn Fn(&mut Document) -> io::Result<()>,
     ) -> io::Result<()> {
         match self.format {
-            Format::Text => writeln!(self.out, "  {item}"),
-            Format::Json => self.document(kind, item),
+            Format::Text => writeln!(self.out, "  {text}"),
+            Format::Json => {
+                let mut document = Document(Vec::new());
+                document.add("file", &self.file)?;
+                document.add("kind", &kind)?;
+                add_fields(&mut document)?;
+                document.0.push(b'}');
+                self.out.json(&String::from_utf8_lossy(&document.0))
+            }
         }
     }
 
     pub(super) fn remark(&mut self, remark: &str) -> io::Result<()> {
-        match self.format {
-            Format::Text => writeln!(self.out, "  ({remark})"),
-            Format::Json => self.document("remark", &Remark { remark }),
-        }
+        item!(self, "remark", "({remark})", remark = remark)
     }
 
     /// Reports data that is too corrupt to print.
     pub(super) fn damage(&mut self, problem: &str) -> io::Result<()> {
         self.met_damage = true;
-        match self.format {
-            Format::Text => writeln!(self.out, "  DAMAGE: {problem}"),
-            Format::Json => self.document("damage", &Remark { remark: problem }),
-        }
+        item!(self, "damage", "DAMAGE: {remark}", remark = problem)
     }
 
     pub(super) fn record_damage(&mut self) {
         self.met_damage = true;
-    }
-
-    fn document<T: Serialize>(&mut self, kind: &'static str, item: &T) -> io::Result<()> {
-        let document = Document {
-            file: &self.file,
-            kind,
-            item,
-        };
-        self.out.json(&serde_json::to_string(&document)?)
     }
 
     pub(super) fn met_damage(&self) -> bool {
@@ -95,6 +104,11 @@ impl Lines {
     pub(super) fn finish(&mut self) -> io::Result<()> {
         self.out.flush()
     }
+}
+
+/// The text of a field that only some items have: `label` and the value.
+pub(super) fn labelled(label: &str, value: Option<impl fmt::Display>) -> String {
+    value.map_or_else(String::new, |value| format!(" {label}: {value}"))
 }
 
 /// Formats bytes as text if they are UTF-8, else as hex.

@@ -1,6 +1,5 @@
 //! Dumps the batches of a segment, and their records.
 
-use std::fmt::{self, Display};
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -10,38 +9,13 @@ use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchView, Record};
 use corelog_protocol::{Offset, TimestampType, TransactionOutcome};
 use serde::Serialize;
 
-use super::lines::{Lines, readable};
+use super::lines::{Lines, item, labelled, readable};
 use crate::log::arguments::DumpArguments;
 use crate::log::batch_search::{Search, find_batch};
 use crate::log::batch_stream::{Batch, BatchStream, FramingError};
 
 /// The most that a batch is decompressed to, and the largest whose records are shown.
 pub(super) const LARGEST_BATCH: usize = 256 << 20;
-
-#[derive(Serialize)]
-struct BatchLine {
-    base_offset: i64,
-    last_offset: i64,
-    count: i32,
-    position: u64,
-    size: usize,
-    magic: i8,
-    codec: &'static str,
-    timestamp_type: &'static str,
-    base_timestamp: i64,
-    max_timestamp: i64,
-    leader_epoch: i32,
-    producer_id: i64,
-    producer_epoch: i16,
-    base_sequence: i32,
-    is_transactional: bool,
-    is_control: bool,
-    delete_horizon: Option<i64>,
-    crc: u32,
-    is_valid: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    marker: Option<MarkerFields>,
-}
 
 /// The fields of a transaction marker that are not in the batch header.
 #[derive(Serialize)]
@@ -50,112 +24,86 @@ struct MarkerFields {
     coordinator_epoch: i32,
 }
 
-impl BatchLine {
-    fn of(batch: &Batch) -> BatchLine {
-        let header = &batch.header;
-        let attributes = batch.attributes();
-        let base_timestamp = header.base_timestamp.get();
-        BatchLine {
-            base_offset: header.base_offset.get(),
-            last_offset: batch.last_offset().get(),
-            count: header.records_count.get(),
-            position: batch.position,
-            size: batch.size,
-            magic: header.magic,
-            codec: attributes
-                .compression()
-                .map_or("unknown", |codec| codec.name()),
-            timestamp_type: match attributes.timestamp_type() {
-                TimestampType::CreateTime => "CreateTime",
-                TimestampType::LogAppendTime => "LogAppendTime",
-            },
-            base_timestamp,
-            max_timestamp: header.max_timestamp.get(),
-            leader_epoch: header.partition_leader_epoch.get(),
-            producer_id: header.producer_id.get(),
-            producer_epoch: header.producer_epoch.get(),
-            base_sequence: header.base_sequence.get(),
-            is_transactional: attributes.is_transactional(),
-            is_control: attributes.is_control(),
-            delete_horizon: attributes.has_delete_horizon().then_some(base_timestamp),
-            crc: header.crc.get(),
-            is_valid: batch.is_intact(),
-            marker: batch.marker.map(|marker| MarkerFields {
-                outcome: match marker.outcome {
-                    TransactionOutcome::Abort => "abort",
-                    TransactionOutcome::Commit => "commit",
-                },
-                coordinator_epoch: marker.coordinator_epoch,
-            }),
-        }
-    }
+fn print_batch(batch: &Batch, lines: &mut Lines) -> io::Result<()> {
+    let (header, attributes) = (&batch.header, batch.attributes());
+    let marker = batch.marker.map(|marker| MarkerFields {
+        outcome: match marker.outcome {
+            TransactionOutcome::Abort => "abort",
+            TransactionOutcome::Commit => "commit",
+        },
+        coordinator_epoch: marker.coordinator_epoch,
+    });
+    let marker_text = marker.as_ref().map_or_else(String::new, |it| {
+        let (outcome, epoch) = (it.outcome.to_uppercase(), it.coordinator_epoch);
+        format!(" endTxnMarker: {outcome} coordinatorEpoch: {epoch}")
+    });
+    let horizon = attributes
+        .has_delete_horizon()
+        .then_some(header.base_timestamp.get());
+    let horizon_text = labelled("deleteHorizon", horizon);
+    item!(
+        lines,
+        "batch",
+        "baseOffset: {base_offset} lastOffset: {last_offset} count: {count} \
+         baseSequence: {base_sequence} producerId: {producer_id} producerEpoch: {producer_epoch} \
+         partitionLeaderEpoch: {leader_epoch} isTransactional: {is_transactional} \
+         isControl: {is_control} position: {position} {timestamp_type}: {max_timestamp} \
+         size: {size} magic: {magic} compresscodec: {codec} crc: {crc} \
+         isvalid: {is_valid}{marker_text}{horizon_text}",
+        base_offset = header.base_offset.get(),
+        last_offset = batch.last_offset().get(),
+        count = header.records_count.get(),
+        position = batch.position,
+        size = batch.size,
+        magic = header.magic,
+        codec = attributes.compression().map_or("unknown", |it| it.name()),
+        timestamp_type = match attributes.timestamp_type() {
+            TimestampType::CreateTime => "CreateTime",
+            TimestampType::LogAppendTime => "LogAppendTime",
+        },
+        base_timestamp = header.base_timestamp.get(),
+        max_timestamp = header.max_timestamp.get(),
+        leader_epoch = header.partition_leader_epoch.get(),
+        producer_id = header.producer_id.get(),
+        producer_epoch = header.producer_epoch.get(),
+        base_sequence = header.base_sequence.get(),
+        is_transactional = attributes.is_transactional(),
+        is_control = attributes.is_control(),
+        delete_horizon = horizon,
+        crc = header.crc.get(),
+        is_valid = batch.is_intact();
+        marker
+    )
 }
 
-impl Display for BatchLine {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "baseOffset: {} lastOffset: {} count: {} baseSequence: {} producerId: {} producerEpoch: {} \
-             partitionLeaderEpoch: {} isTransactional: {} isControl: {} position: {} {}: {} size: {} magic: {} \
-             compresscodec: {} crc: {} isvalid: {}",
-            self.base_offset,
-            self.last_offset,
-            self.count,
-            self.base_sequence,
-            self.producer_id,
-            self.producer_epoch,
-            self.leader_epoch,
-            self.is_transactional,
-            self.is_control,
-            self.position,
-            self.timestamp_type,
-            self.max_timestamp,
-            self.size,
-            self.magic,
-            self.codec,
-            self.crc,
-            self.is_valid,
-        )?;
-        if let Some(marker) = &self.marker {
-            let (outcome, epoch) = (marker.outcome.to_uppercase(), marker.coordinator_epoch);
-            write!(f, " endTxnMarker: {outcome} coordinatorEpoch: {epoch}")?;
-        }
-        match self.delete_horizon {
-            Some(horizon) => write!(f, " deleteHorizon: {horizon}"),
-            None => Ok(()),
-        }
+fn print_record(record: &Record<'_>, is_control: bool, lines: &mut Lines) -> io::Result<()> {
+    let (key, value) = (record.key.map(readable), record.value.map(readable));
+    let headers = Vec::from_iter(record.headers.map(|it| (it.key, it.value.map(readable))));
+    let is_tombstone = !is_control && key.is_some() && value.is_none();
+    let control = is_control.then(|| control_type(record.key));
+    let [key_text, value_text] = [&key, &value].map(|it| it.as_deref().unwrap_or("null"));
+    let mut rest = String::new();
+    for (key, value) in &headers {
+        rest += &format!(" header {key:?}: {}", value.as_deref().unwrap_or("null"));
     }
-}
-
-#[derive(Serialize)]
-struct RecordLine {
-    offset: i64,
-    timestamp: i64,
-    /// Binary data is printed as hex with a `0x` prefix.
-    key: Option<String>,
-    value: Option<String>,
-    headers: Vec<(String, Option<String>)>,
-    is_tombstone: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    control: Option<String>,
-}
-
-impl RecordLine {
-    fn of(record: &Record<'_>, is_control: bool) -> RecordLine {
-        let headers = record.headers.map(|header| {
-            let value = header.value.map(readable);
-            (header.key.to_owned(), value)
-        });
-        RecordLine {
-            offset: record.offset.get(),
-            timestamp: record.timestamp.get(),
-            key: record.key.map(readable),
-            value: record.value.map(readable),
-            headers: headers.collect(),
-            is_tombstone: !is_control && record.key.is_some() && record.value.is_none(),
-            control: is_control.then(|| control_type(record.key)),
-        }
+    if is_tombstone {
+        rest += " (tombstone)";
     }
+    if let Some(control) = &control {
+        rest += &format!(" (control: {control})");
+    }
+    item!(
+        lines,
+        "record",
+        "| offset: {offset} timestamp: {timestamp} key: {key_text} value: {value_text}{rest}",
+        offset = record.offset.get(),
+        timestamp = record.timestamp.get(),
+        key = key,
+        value = value,
+        headers = headers,
+        is_tombstone = is_tombstone;
+        control
+    )
 }
 
 /// Decodes a control record's key: a 16-bit version and a 16-bit type.
@@ -167,30 +115,6 @@ fn control_type(key: Option<&[u8]>) -> String {
             format!("type {}", i16::from_be_bytes([*high, *low]))
         }
         _ => "without a type".to_owned(),
-    }
-}
-
-impl Display for RecordLine {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let text = |bytes: &Option<String>| bytes.clone().unwrap_or_else(|| "null".to_owned());
-        write!(
-            f,
-            "| offset: {} timestamp: {} key: {} value: {}",
-            self.offset,
-            self.timestamp,
-            text(&self.key),
-            text(&self.value)
-        )?;
-        for (key, value) in &self.headers {
-            write!(f, " header {key:?}: {}", text(value))?;
-        }
-        if self.is_tombstone {
-            write!(f, " (tombstone)")?;
-        }
-        match &self.control {
-            Some(control) => write!(f, " (control: {control})"),
-            None => Ok(()),
-        }
     }
 }
 
@@ -252,7 +176,7 @@ fn dump_range(
 }
 
 fn print(path: &Path, batch: &Batch, with_records: bool, lines: &mut Lines) -> io::Result<()> {
-    lines.item("batch", &BatchLine::of(batch))?;
+    print_batch(batch, lines)?;
     if !batch.is_intact() {
         lines.record_damage();
     }
@@ -276,7 +200,7 @@ pub(super) fn print_records(view: &BatchView<'_>, lines: &mut Lines) -> io::Resu
     };
     for record in records {
         match record {
-            Ok(record) => lines.item("record", &RecordLine::of(&record, view.is_control()))?,
+            Ok(record) => print_record(&record, view.is_control(), lines)?,
             Err(error) => return lines.damage(&error.to_string()),
         }
     }
