@@ -88,3 +88,20 @@ pub(crate) fn was_repaired(dir: &PartitionDirectory) -> bool {
     let names = Vec::from_iter(names.map(|it| it.to_string_lossy().into_owned()));
     dir.path.join(LOST_OFFSETS).exists() || Repairs::among(&names).include(&dir.path)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_repair_of_a_topic_with_a_longer_name_explains_no_hole() -> anyhow::Result<()> {
+        let root = tempfile::tempdir()?;
+        for dir in ["data/a-0", "data/a-0-1", "quarantine/a-0-1-1700000000000"] {
+            fs::create_dir_all(root.path().join(dir))?;
+        }
+        let read = |dir| PartitionDirectory::read(&root.path().join(dir));
+        assert!(was_repaired(&read("data/a-0-1")?));
+        assert!(!was_repaired(&read("data/a-0")?));
+        Ok(())
+    }
+}

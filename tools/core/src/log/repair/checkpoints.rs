@@ -11,7 +11,7 @@ use corelog_protocol::Offset;
 use corelog_types::TopicPartition;
 
 use super::UNREADABLE_REMEDY;
-use super::quarantine::{Quarantine, replace};
+use super::quarantine::Quarantine;
 use crate::log::small_file::{LARGEST_CHECKPOINT, read_bounded};
 use crate::log::verify::journal::{self, DurableState, JournalState};
 
@@ -68,7 +68,7 @@ impl Checkpoints {
         id: TopicPartition,
         place: &PartitionPlace,
         is_compacted: bool,
-        quarantine: &Quarantine,
+        quarantine: &Quarantine<'_>,
     ) -> anyhow::Result<()> {
         // A follower that ends below this offset discards its log, with what only it still has.
         let marks = self
@@ -91,7 +91,7 @@ impl Checkpoints {
     pub(super) fn reset_manifest(
         &self,
         id: TopicPartition,
-        quarantine: &Quarantine,
+        quarantine: &Quarantine<'_>,
     ) -> anyhow::Result<()> {
         self.rewrite(id, quarantine, |bytes| SegmentManifest::forget(bytes, id))
     }
@@ -99,7 +99,7 @@ impl Checkpoints {
     fn rewrite(
         &self,
         id: TopicPartition,
-        quarantine: &Quarantine,
+        quarantine: &Quarantine<'_>,
         change: impl Fn(&[u8]) -> Result<Vec<u8>, String>,
     ) -> anyhow::Result<()> {
         for (path, ..) in &self.files {
@@ -111,8 +111,8 @@ impl Checkpoints {
             }
             let changed = change(&bytes)
                 .map_err(|problem| anyhow::anyhow!("{} is {problem}", path.display()))?;
-            quarantine.keep_once(path)?;
-            replace(path, &changed)?;
+            quarantine.keep_once(path, "")?;
+            quarantine.disk.replace(path, &changed)?;
         }
         Ok(())
     }

@@ -31,7 +31,7 @@ type Writes<'a> = Vec<(u64, &'a [u8])>;
 pub(super) fn replay(
     journals: &SetAside,
     folder: &Path,
-    quarantine: &Quarantine,
+    quarantine: &Quarantine<'_>,
     apply: bool,
 ) -> anyhow::Result<Vec<Step>> {
     let mut steps = Vec::new();

@@ -9,7 +9,7 @@ use anyhow::Context;
 use corelog_log::{LOST_OFFSETS, OffsetRanges};
 use corelog_protocol::{LeaderEpoch, Offset};
 
-use super::quarantine::replace;
+use super::disk::Disk;
 use crate::log::place::SegmentFile;
 use crate::log::small_file::{LARGEST_TEXT, read_bounded};
 use crate::log::survey::LogScan;
@@ -40,6 +40,7 @@ pub(super) fn find(
 /// Durably adds to the lost offsets of the log in `dir`. A corrupt file stays, because it has the
 /// broker search the whole log.
 pub(super) fn add(
+    disk: Disk<'_>,
     dir: &Path,
     offsets: impl IntoIterator<Item = Range<Offset>>,
 ) -> anyhow::Result<()> {
@@ -54,18 +55,17 @@ pub(super) fn add(
         return Ok(());
     };
     lost.extend(offsets);
-    replace(&path, lost.encode().as_bytes())
+    disk.replace(&path, lost.encode().as_bytes())
 }
 
 pub(super) fn exists(dir: &Path) -> bool {
     dir.join(LOST_OFFSETS).exists()
 }
 
-pub(super) fn remove(dir: &Path) -> anyhow::Result<()> {
-    let path = dir.join(LOST_OFFSETS);
-    match std::fs::remove_file(&path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.with_context(|| format!("cannot remove {}", path.display())),
+pub(super) fn remove(disk: Disk<'_>, dir: &Path) -> anyhow::Result<()> {
+    match exists(dir) {
+        true => disk.remove(&dir.join(LOST_OFFSETS)),
+        false => Ok(()),
     }
 }
 

@@ -6,6 +6,7 @@
 
 mod checkpoints;
 mod decisions;
+mod disk;
 mod journal_replay;
 mod lost_offsets;
 mod lost_segments;
@@ -20,12 +21,15 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use corelog_datadir::data_dir::FolderLock;
+use corelog_log::inspect::startup::QUARANTINE_DIR;
 use corelog_log::inspect::{DATA_FOLDER, JOURNAL_FOLDER};
 use serde::Serialize;
 
 use self::checkpoints::Checkpoints;
+use self::disk::Disk;
 use self::partition::Repair;
 pub(super) use self::partition::owner_of;
+use self::quarantine::Quarantine;
 pub(super) use self::set_aside::SetAside;
 use super::arguments::RepairArguments;
 use super::place::{LogPath, NotALog, PartitionDirectory};
@@ -60,7 +64,7 @@ pub(super) struct Unrepaired {
 }
 
 pub(super) fn run(arguments: &RepairArguments, format: Format) -> anyhow::Result<ExitCode> {
-    let (root, report) = repair(arguments)?;
+    let (root, report) = repair(arguments, Disk::UNOBSERVED)?;
     output::print(format, &report, |out| {
         for step in &report.steps {
             let verb = if report.applied { "done" } else { "would" };
@@ -75,7 +79,7 @@ pub(super) fn run(arguments: &RepairArguments, format: Format) -> anyhow::Result
             (_, _) if report.applied => writeln!(
                 out,
                 "What was taken out is in {}.",
-                root.join("quarantine").display()
+                root.join(QUARANTINE_DIR).display()
             ),
             (_, _) => writeln!(out, "Nothing was changed: --apply does it."),
         }
@@ -87,18 +91,19 @@ pub(super) fn run(arguments: &RepairArguments, format: Format) -> anyhow::Result
 /// `log repair --accept --apply` without its output, for the simulated cluster.
 #[doc(hidden)]
 pub fn accept_loss(data_dir: &Path, partition: &str) -> anyhow::Result<()> {
-    let (_, report) = repair(&RepairArguments {
+    let arguments = RepairArguments {
         path: data_dir.to_owned(),
         partition: vec![partition.to_owned()],
         accept: true,
         apply: true,
-    })?;
+    };
+    let (_, report) = repair(&arguments, Disk::UNOBSERVED)?;
     anyhow::ensure!(report.left.is_empty(), "{:?}", report.left);
     Ok(())
 }
 
 /// Also returns the data directory.
-fn repair(arguments: &RepairArguments) -> anyhow::Result<(PathBuf, Report)> {
+fn repair(arguments: &RepairArguments, disk: Disk<'_>) -> anyhow::Result<(PathBuf, Report)> {
     let (root, journal, mut directories) = match LogPath::find(&arguments.path)? {
         LogPath::Data(data) => (data.root, data.journal, data.partitions),
         LogPath::Partition(folder) => match root_of(&folder.path) {
@@ -150,6 +155,7 @@ fn repair(arguments: &RepairArguments) -> anyhow::Result<(PathBuf, Report)> {
         let mut repair = Repair {
             root: &root,
             folder,
+            quarantine: &Quarantine::new(disk, &root, folder),
             checkpoints: checkpoints.as_ref(),
             transaction_state: &state,
             accept: arguments.accept,

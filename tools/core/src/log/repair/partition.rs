@@ -9,7 +9,7 @@ use corelog_datadir::folder_check::check_metadata;
 use corelog_log::inspect::startup::{
     EPOCH_CHECKPOINT, FIRST_DIRTY, QUARANTINE_DIR, encode_epochs, log_file_name,
 };
-use corelog_log::inspect::{Aborted, Checkpointed, PartitionPlace, Summary};
+use corelog_log::inspect::{ABORTED_EXTENSION, Aborted, Checkpointed, PartitionPlace, Summary};
 use corelog_log::{OffsetRanges, PARTITION_METADATA};
 use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TransactionOutcome};
 use corelog_types::TopicPartition;
@@ -20,8 +20,8 @@ use super::journal_replay::replay;
 use super::lost_offsets;
 use super::lost_segments::first_loss;
 use super::producers::remembered;
-use super::quarantine::{Quarantine, RepairAction, reindex, replace, take_out};
-use super::segment_plan::{RepairScope, plan_segment, problems};
+use super::quarantine::Quarantine;
+use super::segment_plan::{RepairScope, SegmentRepair, plan_segment, problems};
 use super::set_aside::SetAside;
 use super::transactions::{EndMarkers, TransactionScanner, TxnIndex};
 use super::{Step, UNREADABLE_REMEDY, Unrepaired, segments_of};
@@ -38,6 +38,7 @@ use crate::log::{partial_block, txn_index};
 pub(super) struct Repair<'a> {
     pub(super) root: &'a Path,
     pub(super) folder: &'a PartitionDirectory,
+    pub(super) quarantine: &'a Quarantine<'a>,
     /// `None` outside a Corelog data directory.
     pub(super) checkpoints: Option<&'a Checkpoints>,
     /// The partitions of `__transaction_state` in the same data directory, with `accept`.
@@ -79,9 +80,11 @@ impl Repair<'_> {
         self.repair()?;
         // Without a list, even an empty one, the broker searches the whole log for gaps.
         match self.apply && self.checkpoints.is_some() && was_repaired(self.folder) {
-            true if has_unlisted_repair => lost_offsets::remove(&self.folder.path),
+            true if has_unlisted_repair => {
+                lost_offsets::remove(self.quarantine.disk, &self.folder.path)
+            }
             true if !lost_offsets::exists(&self.folder.path) => {
-                lost_offsets::add(&self.folder.path, None)
+                lost_offsets::add(self.quarantine.disk, &self.folder.path, None)
             }
             _ => Ok(()),
         }
@@ -95,19 +98,18 @@ impl Repair<'_> {
                 return Ok(());
             }
         };
-        let quarantine = Quarantine::new(self.root, &self.folder.name());
         let journals = id.and_then(|id| Some((id, self.checkpoints?.suspect(id)?.journals()?)));
         let Some((id, dir)) = journals else {
-            return self.repair_files(id, Offset::ZERO, quarantine);
+            return self.repair_files(id, Offset::ZERO);
         };
         let replayed = SetAside::read(&self.root.join(dir), id).and_then(|journals| {
-            let steps = replay(&journals, &self.folder.path, &quarantine, self.apply)?;
+            let steps = replay(&journals, &self.folder.path, self.quarantine, self.apply)?;
             Ok((steps, journals.log_start))
         });
         let (steps, log_start) = match replayed {
             Ok(replayed) => replayed,
             Err(error) => {
-                self.leave(&self.folder.path.clone(), format!("{error:#}"));
+                self.leave(&self.folder.path, format!("{error:#}"));
                 return Ok(());
             }
         };
@@ -119,14 +121,13 @@ impl Repair<'_> {
             left: &mut *self.left,
             ..*self
         };
-        repair.repair_files(Some(id), log_start, quarantine)
+        repair.repair_files(Some(id), log_start)
     }
 
     fn repair_files(
         &mut self,
         id: Option<TopicPartition>,
         deleted_below: Offset,
-        quarantine: Quarantine,
     ) -> anyhow::Result<()> {
         let checkpoints = self.checkpoints;
         let known = id.and_then(|id| Some(checkpoints?.known(id)));
@@ -141,7 +142,7 @@ impl Repair<'_> {
                 segments_of(self.folder),
                 self.accept_command()
             );
-            self.leave(&self.folder.path.clone(), why);
+            self.leave(&self.folder.path, why);
             return Ok(());
         }
         if self.accept
@@ -152,7 +153,7 @@ impl Repair<'_> {
             let why = "the journals hold more than the segments: start the broker and stop it, so \
                        that they are replayed, and look again"
                 .to_owned();
-            self.leave(&self.folder.path.clone(), why);
+            self.leave(&self.folder.path, why);
             return Ok(());
         }
         let is_empty = self.folder.segments.is_empty() && self.folder.swaps.is_empty();
@@ -165,7 +166,7 @@ impl Repair<'_> {
             Ok(log) => log,
             Err(error) => {
                 let why = format!("what compaction left in it cannot be read: {error}");
-                self.leave(&self.folder.path.clone(), why);
+                self.leave(&self.folder.path, why);
                 return Ok(());
             }
         };
@@ -192,7 +193,7 @@ impl Repair<'_> {
                 "{loss}; {RESTORE}, or serve what is left: {}",
                 self.accept_command()
             );
-            self.leave(&self.folder.path.clone(), why);
+            self.leave(&self.folder.path, why);
             return Ok(());
         }
         let has_list = |segment| txn_index::path_of(segment).exists();
@@ -200,14 +201,14 @@ impl Repair<'_> {
         if self.accept && has_transactions && self.decisions_are_in_the_journal() {
             let why = "the journals hold decisions about transactions that the segments lack: start the \
                        broker and stop it, so that they are replayed, and look again";
-            self.leave(&self.folder.path.clone(), why.to_owned());
+            self.leave(&self.folder.path, why.to_owned());
             return Ok(());
         }
         let checkpointed = place.filter(|_| self.accept);
         let checkpointed = checkpointed
             .and_then(|it| decisions::Checkpointed::read(self.folder, it, suspicion.is_some()));
         for swap in &log.swaps {
-            self.swap(swap, &quarantine)?;
+            self.swap(swap)?;
         }
         let accept = self.accept;
         let freedom = |base: Offset| match place {
@@ -234,28 +235,23 @@ impl Repair<'_> {
         let gives_up =
             changes_closed || accept && (is_damaged || loss.is_some() || suspicion.is_some());
         if gives_up && self.apply && checkpoints.is_some() && !lost.is_empty() {
-            lost_offsets::add(&self.folder.path, lost.iter())?;
+            lost_offsets::add(self.quarantine.disk, &self.folder.path, lost.iter())?;
         }
         if let (Some(id), Some(checkpoints), true) = (id, checkpoints, changes_closed && self.apply)
         {
             // Do this first, so that startup after an interrupted repair does not mistake a
             // repaired segment for a corrupt one.
-            checkpoints.reset_manifest(id, &quarantine)?;
+            checkpoints.reset_manifest(id, self.quarantine)?;
         }
         let mut follower = (has_transactions && (accept || !known.is_for_the_replay()))
             .then(|| TransactionScanner::new(place, !accept, lost.clone()));
-        let mut repaired = self.segments(
-            &log.segments,
-            &mut standing,
-            freedom,
-            follower.as_mut(),
-            &quarantine,
-        )?;
+        let mut repaired =
+            self.segments(&log.segments, &mut standing, freedom, follower.as_mut())?;
         // The gaps of an earlier repair are no news.
         if (is_damaged || loss.is_some())
             && let Some(what) = follower.as_ref().and_then(|it| it.describe_unended())
         {
-            self.step(&self.folder.path.clone(), what);
+            self.step(&self.folder.path, what);
         }
         if let Some(follower) = follower.as_mut().filter(|_| accept) {
             let end = standing.next_offset;
@@ -269,7 +265,7 @@ impl Repair<'_> {
         let are_believed = are_headers_believed(&standing);
         let are_ours_to_write = place.is_none() && !known.is_for_the_replay() && are_believed;
         if self.accept || are_ours_to_write {
-            self.epochs((&standing.epochs, standing.next_offset), &quarantine)?;
+            self.epochs((&standing.epochs, standing.next_offset))?;
         }
         if self.accept
             && let (Some(id), Some(checkpoints)) = (id, checkpoints)
@@ -278,7 +274,7 @@ impl Repair<'_> {
             let kept = kept.map(|segment| (segment.base_offset, segment.path.as_path()));
             let kept: Vec<_> = kept.filter(|(_, path)| path.exists()).collect();
             let standing = (&standing, &kept[..]);
-            self.accept((id, place), checkpoints, standing, repaired, &quarantine)?;
+            self.accept((id, place), checkpoints, standing, repaired)?;
         }
         Ok(())
     }
@@ -343,7 +339,6 @@ impl Repair<'_> {
         standing: &mut LogScan,
         freedom: impl Fn(Offset) -> RepairScope,
         mut follower: Option<&mut TransactionScanner<'_>>,
-        quarantine: &Quarantine,
     ) -> anyhow::Result<RepairedLog> {
         let mut repaired = RepairedLog::default();
         for (n, (segment, found)) in segments.iter().zip(&mut standing.segments).enumerate() {
@@ -352,7 +347,7 @@ impl Repair<'_> {
             let list = follower.as_mut().map(|it| it.segment(segment, found, end));
             let list = list.transpose();
             let list = list.with_context(|| format!("cannot read {}", segment.path.display()))?;
-            let Some(length) = self.segment(segment, found, freedom(base), quarantine)? else {
+            let Some(length) = self.segment(segment, found, freedom(base))? else {
                 continue;
             };
             repaired.last = Some((base, length));
@@ -362,7 +357,7 @@ impl Repair<'_> {
                 // The next startup removes the list of the segment that it replaces.
                 || (segment.is_swap() && is_whole);
             if let Some(list) = list.filter(|_| !is_left) {
-                self.list(segment, &list, is_whole, quarantine)?;
+                self.list(segment, &list, is_whole)?;
                 if list.summary.entries > 0 {
                     repaired.transactions.lists.insert(base, list.summary);
                 }
@@ -381,7 +376,6 @@ impl Repair<'_> {
         segment: &SegmentFile,
         list: &TxnIndex,
         was_whole: bool,
-        quarantine: &Quarantine,
     ) -> anyhow::Result<()> {
         let path = txn_index::path_of(segment);
         let is_written = match &list.problem {
@@ -391,22 +385,22 @@ impl Repair<'_> {
         };
         if is_written {
             let bytes: Vec<u8> = list.entries.iter().flat_map(Aborted::encode).collect();
-            quarantine.replace_list(&path, &bytes)?;
+            self.quarantine.replace_list(&path, &bytes)?;
         }
         Ok(())
     }
 
     /// Handles a swap file left by compaction.
-    fn swap(&mut self, swap: &Swap, quarantine: &Quarantine) -> anyhow::Result<()> {
+    fn swap(&mut self, swap: &Swap) -> anyhow::Result<()> {
         let SwapOutcome::IsNotNeeded { problem } = &swap.fate else {
             return Ok(());
         };
         let what = format!(
             "move it to {}: {problem}, and the segments it was to replace are all there",
-            quarantine.path().display()
+            self.quarantine.path().display()
         );
         if self.step(&swap.file.path, what) {
-            quarantine.perform(&take_out(&swap.file))?;
+            self.quarantine.take_out(&swap.file)?;
         }
         Ok(())
     }
@@ -447,7 +441,6 @@ impl Repair<'_> {
         segment: &SegmentFile,
         found: &SegmentScan,
         freedom: RepairScope,
-        quarantine: &Quarantine,
     ) -> anyhow::Result<Option<u64>> {
         if let Some(error) = &found.unreadable {
             self.leave_unreadable(&segment.path, error);
@@ -457,10 +450,10 @@ impl Repair<'_> {
             if found.index_is_wrong {
                 let what = "write its indexes anew".to_owned();
                 if self.step(&segment.path, what) {
-                    quarantine.perform(&reindex(segment))?;
+                    self.quarantine.reindex(segment)?;
                 }
             }
-            self.headers(segment, &found.headers, quarantine)?;
+            self.headers(segment, &found.headers)?;
             return Ok(Some(segment.bytes));
         }
         if freedom == RepairScope::IndexesOnly {
@@ -472,31 +465,30 @@ impl Repair<'_> {
             self.leave(&segment.path, why);
             return Ok(Some(segment.bytes));
         }
-        let (what, acts) = plan_segment(segment, found, freedom, quarantine.path());
+        let (what, repair) = plan_segment(segment, found, freedom, self.quarantine.path());
         if self.step(&segment.path, what) {
-            quarantine.perform(&acts)?;
+            match repair {
+                SegmentRepair::TakeOut => self.quarantine.take_out(segment)?,
+                SegmentRepair::CutAt(position) => self.quarantine.cut(segment, position)?,
+                SegmentRepair::KeepParts => self.quarantine.keep_parts(segment, found)?,
+            }
         }
         let is_gone = found.is_lost() && freedom == RepairScope::Closed;
         Ok((!is_gone).then(|| found.repaired_bytes()))
     }
 
     /// Handles the header checksums of an otherwise intact segment.
-    fn headers(
-        &mut self,
-        segment: &SegmentFile,
-        headers: &Headers,
-        quarantine: &Quarantine,
-    ) -> anyhow::Result<()> {
+    fn headers(&mut self, segment: &SegmentFile, headers: &Headers) -> anyhow::Result<()> {
         let checksums = headers::path_of(&segment.path);
         match headers {
             Headers::AsWritten => {}
             Headers::Unreadable(problem) => {
                 let what = format!(
                     "move it to {}: it is {problem}",
-                    quarantine.path().display()
+                    self.quarantine.path().display()
                 );
                 if self.step(&checksums, what) {
-                    quarantine.perform(&[RepairAction::Take(checksums)])?;
+                    self.quarantine.take(&checksums)?;
                 }
             }
             Headers::Changed { from, to } => {
@@ -518,7 +510,6 @@ impl Repair<'_> {
     fn epochs(
         &mut self,
         (found, next_offset): (&[(LeaderEpoch, Offset)], Offset),
-        quarantine: &Quarantine,
     ) -> anyhow::Result<()> {
         let path = self.folder.path.join(EPOCH_CHECKPOINT);
         let Ok(bytes) = read_bounded(&path, LARGEST_TEXT) else {
@@ -527,8 +518,10 @@ impl Repair<'_> {
         let known = leader_epochs(&bytes);
         let agrees = known.is_ok_and(|known| epochs_agree(&known, found, next_offset));
         if !agrees && self.step(&path, "write it anew from the batches".to_owned()) {
-            quarantine.keep(&path)?;
-            replace(&path, encode_epochs(found).as_bytes())?;
+            self.quarantine.keep(&path)?;
+            self.quarantine
+                .disk
+                .replace(&path, encode_epochs(found).as_bytes())?;
         }
         Ok(())
     }
@@ -540,7 +533,6 @@ impl Repair<'_> {
         checkpoints: &Checkpoints,
         (standing, kept): (&LogScan, &[(Offset, &Path)]),
         mut repaired: RepairedLog,
-        quarantine: &Quarantine,
     ) -> anyhow::Result<()> {
         let (segment_base, position) = repaired.last.unwrap_or((Offset::ZERO, 0));
         let path_of = |base: Offset| self.folder.path.join(log_file_name(base));
@@ -575,7 +567,7 @@ impl Repair<'_> {
             loss.unwrap_or_default(),
             repaired.told
         );
-        if !self.step(&self.folder.path.clone(), what) {
+        if !self.step(&self.folder.path, what) {
             return Ok(());
         }
         // Followers would take a later start for a deletion, so lost segments stay a gap.
@@ -589,8 +581,12 @@ impl Repair<'_> {
         if endings.count > 0 {
             // The other replicas may have other batches at the offsets of these markers.
             let next_offset = Offset::new(end.get() + endings.count);
-            lost_offsets::add(&self.folder.path, Some(end..next_offset))?;
-            write_markers(&of_markers, end, endings, quarantine)?;
+            lost_offsets::add(
+                self.quarantine.disk,
+                &self.folder.path,
+                Some(end..next_offset),
+            )?;
+            self.write_markers(&of_markers, end, endings)?;
             kept.retain(|(base, _)| *base < end);
             kept.push((end, &of_markers));
             stands = (end, endings.markers.len() as u64, next_offset);
@@ -619,28 +615,18 @@ impl Repair<'_> {
             producers: producers.with_transactions(repaired.transactions),
         };
         let is_compacted = self.folder.path.join(FIRST_DIRTY).exists();
-        checkpoints.accept(id, &place, is_compacted, quarantine)
+        checkpoints.accept(id, &place, is_compacted, self.quarantine)
     }
-}
 
-/// Writes the markers atomically as a new segment, which a rerun after an interruption reads like
-/// any other.
-fn write_markers(
-    path: &Path,
-    base_offset: Offset,
-    endings: &EndMarkers,
-    quarantine: &Quarantine,
-) -> anyhow::Result<()> {
-    let segment = SegmentFile {
-        path: path.to_owned(),
-        base_offset,
-        bytes: endings.markers.len() as u64,
-    };
-    replace(path, &endings.markers)?;
-    // The segment had no batch, and this repair may have quarantined its indexes already.
-    quarantine.perform(&[RepairAction::WriteIndexes(path.to_owned(), base_offset)])?;
-    let list: Vec<u8> = endings.entries.iter().flat_map(Aborted::encode).collect();
-    quarantine.replace_list(&txn_index::path_of(&segment), &list)
+    /// Writes the markers atomically as a new segment, which a rerun after an interruption reads
+    /// like any other.
+    fn write_markers(&self, path: &Path, base: Offset, endings: &EndMarkers) -> anyhow::Result<()> {
+        self.quarantine.disk.replace(path, &endings.markers)?;
+        // The segment had no batch, and this repair may have quarantined its indexes already.
+        self.quarantine.write_indexes(path, base)?;
+        let list: Vec<u8> = endings.entries.iter().flat_map(Aborted::encode).collect();
+        (self.quarantine).replace_list(&path.with_extension(ABORTED_EXTENSION), &list)
+    }
 }
 
 /// `None` if the directory's `partition.metadata` is missing or corrupt.
@@ -690,6 +676,3 @@ fn epochs_agree(
     let batches = Vec::from_iter(batches.map(|(&(epoch, first), next)| (epoch, first, next)));
     epochs_contradicted(known, &batches).is_none()
 }
-
-#[cfg(test)]
-mod tests;

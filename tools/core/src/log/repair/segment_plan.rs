@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use super::quarantine::{RepairAction, cut, keep_parts, take_out};
 use crate::log::place::SegmentFile;
 use crate::log::survey::{Field, Fix, SegmentScan};
 
@@ -17,25 +16,28 @@ pub(super) enum RepairScope {
     IndexesOnly,
 }
 
-/// Returns a description of the segment's repair and the actions that perform it.
+/// What is done with a segment.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum SegmentRepair {
+    TakeOut,
+    CutAt(u64),
+    KeepParts,
+}
+
+/// Returns the segment's repair, and a description of it.
 pub(super) fn plan_segment(
     segment: &SegmentFile,
     found: &SegmentScan,
     freedom: RepairScope,
     quarantine: &Path,
-) -> (String, Vec<RepairAction>) {
+) -> (String, SegmentRepair) {
     let lost = segment.bytes - found.kept_bytes();
     let quarantine = quarantine.display();
     let problem = found.problem();
-    // A swap takes the name of the log that it was to replace.
     let is_swap = segment.is_swap();
-    let log = match is_swap {
-        true => segment.path.with_extension(""),
-        false => segment.path.clone(),
-    };
     if found.is_lost() && (is_swap || freedom == RepairScope::Closed) {
         let what = format!("move it to {quarantine}: {problem}");
-        return (what, take_out(segment));
+        return (what, SegmentRepair::TakeOut);
     }
     let is_cut = found.is_cut() && found.fixes.is_empty() && found.restored.is_empty();
     if is_cut && freedom == RepairScope::Full && !is_swap {
@@ -44,7 +46,7 @@ pub(super) fn plan_segment(
             "cut its last {lost} bytes, from byte {position} on, and keep them in {quarantine}: \
              {problem}"
         );
-        return (what, cut(segment, position));
+        return (what, SegmentRepair::CutAt(position));
     }
     let mut what = format!("move it to {quarantine} and keep ");
     what.push_str(&match lost {
@@ -66,7 +68,7 @@ pub(super) fn plan_segment(
             first.offset
         ));
     }
-    (what, keep_parts(segment, &log, found))
+    (what, SegmentRepair::KeepParts)
 }
 
 pub(super) fn problems(found: &SegmentScan) -> String {

@@ -5,6 +5,7 @@ mod order_checker;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
+use std::path::Path;
 
 use corelog_log::inspect::IndexBuilder;
 use corelog_protocol::{LeaderEpoch, Offset};
@@ -347,9 +348,9 @@ impl LogScanner {
 }
 
 /// The bytes of `.index` and `.timeindex` of a segment whose batches are whole.
-pub(crate) fn indexes_of(segment: &SegmentFile) -> io::Result<(Vec<u8>, Vec<u8>)> {
-    let mut index = IndexBuilder::new(segment.base_offset, INDEX_INTERVAL_BYTES);
-    let mut batches = BatchStream::open(&segment.path, 0..segment.bytes)?;
+pub(crate) fn indexes_of(segment: &Path, base_offset: Offset) -> io::Result<(Vec<u8>, Vec<u8>)> {
+    let mut index = IndexBuilder::new(base_offset, INDEX_INTERVAL_BYTES);
+    let mut batches = BatchStream::open(segment, 0..segment.metadata()?.len())?;
     while let Some(batch) = batches.next()? {
         let position = u32::try_from(batch.position).unwrap_or(u32::MAX);
         let time = batch.header.max_timestamp.get();
