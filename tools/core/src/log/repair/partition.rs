@@ -55,8 +55,9 @@ struct RepairedLog {
     /// Base offset and length of its last segment.
     last: Option<(Offset, u64)>,
     transactions: Checkpointed,
-    /// The first offset of each producer's transaction that is open at the log end.
-    open: BTreeMap<ProducerId, Offset>,
+    /// The log end before a repair's markers, and the first offset of each producer's transaction
+    /// that is open there. `None` for a log without transactions.
+    open: Option<(Offset, BTreeMap<ProducerId, Offset>)>,
     /// Markers for open transactions that may have lost theirs, written if the loss is accepted.
     endings: EndMarkers,
     /// A description of those transactions' outcomes.
@@ -365,7 +366,7 @@ impl Repair<'_> {
         }
         if let Some(follower) = follower {
             repaired.transactions.end = standing.next_offset;
-            repaired.open = follower.open();
+            repaired.open = Some(follower.open_before_markers(standing.next_offset));
         }
         Ok(repaired)
     }
@@ -599,7 +600,8 @@ impl Repair<'_> {
             }
         }
         let (segment_base, position, next_offset) = stands;
-        let producers = remembered(&kept, known, end, &repaired.open)?;
+        let (records_end, open) = repaired.open.unwrap_or((end, BTreeMap::new()));
+        let producers = remembered(&kept, known, records_end, &open)?;
         let active = path_of(segment_base);
         let block_crc = partial_block::crc(&active, position);
         let known_epochs = known.map_or(&[][..], |it| &it.epochs);

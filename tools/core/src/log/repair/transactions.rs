@@ -19,6 +19,9 @@ use crate::log::place::SegmentFile;
 use crate::log::survey::{Field, Restored, SegmentScan};
 use crate::log::txn_index::{MOST_PRODUCERS, Transactions, TxnIndexCheck};
 
+/// The coordinator epoch of the markers that a repair writes.
+const NO_COORDINATOR: i32 = -1;
+
 /// One segment's transaction index.
 #[derive(Debug, Default)]
 pub(super) struct TxnIndex {
@@ -53,6 +56,9 @@ pub(super) struct TransactionScanner<'a> {
     lost: OffsetRanges,
     /// The first offset and producer of each transaction whose marker may have been among them.
     unended: BTreeSet<(Offset, ProducerId)>,
+    /// If the last segment holds only a repair's markers: its base offset, and the transactions
+    /// that were open there.
+    before_markers: Option<(Offset, BTreeMap<ProducerId, Offset>)>,
 }
 
 impl<'a> TransactionScanner<'a> {
@@ -69,6 +75,7 @@ impl<'a> TransactionScanner<'a> {
             times: HashMap::new(),
             lost,
             unended: BTreeSet::new(),
+            before_markers: None,
         }
     }
 
@@ -88,9 +95,18 @@ impl<'a> TransactionScanner<'a> {
     }
 
     /// The first offset of each producer's open transaction, after the segments scanned so far.
-    pub(super) fn open(&self) -> BTreeMap<ProducerId, Offset> {
+    fn open(&self) -> BTreeMap<ProducerId, Offset> {
         let open = self.transactions.open();
         open.map(|(id, _, first)| (id, first)).insert_all()
+    }
+
+    /// Where a log that ends at `end` did so before any repair added markers, and the first offset
+    /// of each producer's transaction that was open there.
+    pub(super) fn open_before_markers(
+        &self,
+        end: Offset,
+    ) -> (Offset, BTreeMap<ProducerId, Offset>) {
+        (self.before_markers.clone()).unwrap_or_else(|| (end, self.open()))
     }
 
     /// The open transactions after the segments scanned so far.
@@ -142,6 +158,8 @@ impl<'a> TransactionScanner<'a> {
         let mut restored = Vec::new();
         let mut fixes = found.fixes.iter().peekable();
         let mut kept_to = 0;
+        let start = segment.base_offset.max(self.transactions.next_offset());
+        self.before_markers = end.is_none().then(|| (start, self.open()));
         for part in &found.parts {
             let mut batches = BatchStream::open(&segment.path, part.clone())?;
             while let Some(mut batch) = batches.next()? {
@@ -158,6 +176,12 @@ impl<'a> TransactionScanner<'a> {
                     self.restore(&mut check, lost, batch.position, &mut restored);
                 }
                 kept_to = batch.end();
+                if batch
+                    .marker
+                    .is_none_or(|it| it.coordinator_epoch != NO_COORDINATOR)
+                {
+                    self.before_markers = None;
+                }
                 self.observe(&mut check, &batch);
             }
         }
@@ -245,7 +269,7 @@ impl<'a> TransactionScanner<'a> {
             producer_id,
             producer_epoch,
             outcome,
-            coordinator_epoch: -1,
+            coordinator_epoch: NO_COORDINATOR,
         };
         let mut bytes = marker.batch(time).to_vec();
         patch_base_offset(&mut bytes, offset, leader_epoch);
