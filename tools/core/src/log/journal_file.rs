@@ -88,7 +88,7 @@ impl JournalFile {
         let end = self.length.min(position + length);
         if position < self.window_start || end > self.window_start + self.window.len() as u64 {
             let window_end = self.length.min(position + length.max(WINDOW_BYTES));
-            self.window.resize((window_end - position) as usize, 0);
+            self.window = vec![0; (window_end - position) as usize];
             self.window_start = position;
             self.file.read_exact_at(&mut self.window, position)?;
         }

@@ -1,7 +1,8 @@
 //! Checks a partition's segments against the checkpoint's manifest, by the same rules as broker
 //! startup (`broker/docs/journal.md`).
 
-use std::fs::{self, File};
+use std::fs::File;
+use std::path::PathBuf;
 
 use corelog_log::LOST_OFFSETS;
 use corelog_log::inspect::SegmentManifest;
@@ -9,7 +10,7 @@ use corelog_log::inspect::startup::{QUARANTINE_DIR, Repairs};
 use corelog_protocol::Offset;
 
 use super::batch_stream::Batch;
-use super::place::{PartitionDirectory, SegmentFile};
+use super::place::{PartitionDirectory, SegmentFile, list};
 
 /// Offsets that no segment holds, up to the base offset of the next one.
 #[derive(Debug, Clone, Copy)]
@@ -79,14 +80,17 @@ pub(crate) fn foreign_segments<'a>(
 /// Whether a repair has marked this partition, or quarantined its files. Without a manifest, startup
 /// accepts that as the cause of a hole.
 pub(crate) fn was_repaired(dir: &PartitionDirectory) -> bool {
-    let kept = fs::read_dir(dir.path.join("../..").join(QUARANTINE_DIR));
-    let names = kept
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|it| it.file_name());
-    let names = Vec::from_iter(names.map(|it| it.to_string_lossy().into_owned()));
-    dir.path.join(LOST_OFFSETS).exists() || Repairs::among(&names).include(&dir.path)
+    dir.path.join(LOST_OFFSETS).exists() || !quarantines_of(dir).is_empty()
+}
+
+/// The directories in which repairs have kept the files of a partition in a data directory.
+pub(crate) fn quarantines_of(dir: &PartitionDirectory) -> Vec<PathBuf> {
+    let mut kept = list(&dir.path.join("../..").join(QUARANTINE_DIR)).unwrap_or_default();
+    kept.retain(|it| {
+        let name = it.file_name().unwrap_or_default().to_string_lossy();
+        Repairs::among(&[name.into_owned()]).include(&dir.path)
+    });
+    kept
 }
 
 #[cfg(test)]
@@ -97,7 +101,7 @@ mod tests {
     fn the_repair_of_a_topic_with_a_longer_name_explains_no_hole() -> anyhow::Result<()> {
         let root = tempfile::tempdir()?;
         for dir in ["data/a-0", "data/a-0-1", "quarantine/a-0-1-1700000000000"] {
-            fs::create_dir_all(root.path().join(dir))?;
+            std::fs::create_dir_all(root.path().join(dir))?;
         }
         let read = |dir| PartitionDirectory::read(&root.path().join(dir));
         assert!(was_repaired(&read("data/a-0-1")?));

@@ -17,6 +17,7 @@ use corelog_protocol::{
 };
 
 use crate::log::batch_stream::{Batch, BatchStream};
+use crate::log::manifest::quarantines_of;
 use crate::log::place::PartitionDirectory;
 use crate::log::small_file::{LARGEST_INDEX, read_bounded};
 
@@ -60,8 +61,9 @@ pub(super) struct Checkpointed {
 }
 
 impl Checkpointed {
-    /// Reads the transaction indexes before the repair changes them. `None` if the checkpoint
-    /// predates transaction support.
+    /// Reads the transaction indexes as the checkpoint knows them. If an interrupted repair has
+    /// changed one, the original is in the quarantine. `None` if the checkpoint predates
+    /// transaction support.
     pub(super) fn read(
         dir: &PartitionDirectory,
         place: &PartitionPlace,
@@ -70,8 +72,9 @@ impl Checkpointed {
         if place.transactions().end == Offset::MAX {
             return None;
         }
-        let list = |base_offset: Offset, named: &Summary| {
-            let path = dir.path.join(log_file_name(base_offset));
+        let dirs = [vec![dir.path.clone()], quarantines_of(dir)].concat();
+        let list_in = |dir: &Path, base_offset: Offset, named: &Summary| {
+            let path = dir.join(log_file_name(base_offset));
             let bytes =
                 read_bounded(&path.with_extension(ABORTED_EXTENSION), LARGEST_INDEX).ok()?;
             let entries = aborted_entries(&bytes).0.take(named.entries as usize);
@@ -79,6 +82,7 @@ impl Checkpointed {
             let found = Summary::of(&entries);
             ((found.entries, found.crc) == (named.entries, named.crc)).then_some(entries)
         };
+        let list = |base, named| dirs.iter().find_map(|dir| list_in(dir, base, named));
         let lists = place.transactions().lists.iter();
         let producers = place.producers.transactions_by_producer().into_iter();
         Some(Checkpointed {

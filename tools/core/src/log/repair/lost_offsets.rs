@@ -62,13 +62,6 @@ pub(super) fn exists(dir: &Path) -> bool {
     dir.join(LOST_OFFSETS).exists()
 }
 
-pub(super) fn remove(disk: Disk<'_>, dir: &Path) -> anyhow::Result<()> {
-    match exists(dir) {
-        true => disk.remove(&dir.join(LOST_OFFSETS)),
-        false => Ok(()),
-    }
-}
-
 /// The epochs `found` in the batches, and the `checkpointed` ones that began in lost offsets or
 /// before the first batch. By those the broker recognises the lost batches on another replica.
 pub(super) fn epochs(

@@ -155,7 +155,7 @@ fn repair(arguments: &RepairArguments, disk: Disk<'_>) -> anyhow::Result<(PathBu
         let mut repair = Repair {
             root: &root,
             folder,
-            quarantine: &Quarantine::new(disk, &root, folder),
+            quarantine: &Quarantine::new(disk, &root, is_ours, folder),
             checkpoints: checkpoints.as_ref(),
             transaction_state: &state,
             accept: arguments.accept,

@@ -26,7 +26,7 @@ use super::set_aside::SetAside;
 use super::transactions::{EndMarkers, TransactionScanner, TxnIndex};
 use super::{Step, UNREADABLE_REMEDY, Unrepaired, segments_of};
 use crate::log::headers::{self, Headers};
-use crate::log::manifest::{FOREIGN, foreign_segments, was_repaired};
+use crate::log::manifest::{FOREIGN, foreign_segments};
 use crate::log::place::{PartitionDirectory, SegmentFile};
 use crate::log::small_file::{
     LARGEST_TEXT, epochs_contradicted, leader_epochs, read_bounded, topic_id,
@@ -76,22 +76,6 @@ const RESTORE: &str = "restore it from a backup (only the lost or damaged segmen
 
 impl Repair<'_> {
     pub(super) fn run(&mut self) -> anyhow::Result<()> {
-        let has_unlisted_repair =
-            was_repaired(self.folder) && !lost_offsets::exists(&self.folder.path);
-        self.repair()?;
-        // Without a list, even an empty one, the broker searches the whole log for gaps.
-        match self.apply && self.checkpoints.is_some() && was_repaired(self.folder) {
-            true if has_unlisted_repair => {
-                lost_offsets::remove(self.quarantine.disk, &self.folder.path)
-            }
-            true if !lost_offsets::exists(&self.folder.path) => {
-                lost_offsets::add(self.quarantine.disk, &self.folder.path, None)
-            }
-            _ => Ok(()),
-        }
-    }
-
-    fn repair(&mut self) -> anyhow::Result<()> {
         let id = match owner_of(self.folder) {
             Ok(id) => id.or_else(|| assigned_to(self.root, &self.folder.name())),
             Err(error) => {
@@ -235,8 +219,8 @@ impl Repair<'_> {
         let is_damaged = scans.any(|(segment, found)| !found.is_whole(segment.bytes));
         let gives_up =
             changes_closed || accept && (is_damaged || loss.is_some() || suspicion.is_some());
-        if gives_up && self.apply && checkpoints.is_some() && !lost.is_empty() {
-            lost_offsets::add(self.quarantine.disk, &self.folder.path, lost.iter())?;
+        if gives_up && self.apply && !lost.is_empty() {
+            self.quarantine.list_lost(lost.iter())?;
         }
         if let (Some(id), Some(checkpoints), true) = (id, checkpoints, changes_closed && self.apply)
         {
@@ -358,7 +342,7 @@ impl Repair<'_> {
                 // The next startup removes the list of the segment that it replaces.
                 || (segment.is_swap() && is_whole);
             if let Some(list) = list.filter(|_| !is_left) {
-                self.list(segment, &list, is_whole)?;
+                self.list(segment, &list)?;
                 if list.summary.entries > 0 {
                     repaired.transactions.lists.insert(base, list.summary);
                 }
@@ -372,19 +356,11 @@ impl Repair<'_> {
     }
 
     /// Repairs the transaction index of an intact or already repaired segment.
-    fn list(
-        &mut self,
-        segment: &SegmentFile,
-        list: &TxnIndex,
-        was_whole: bool,
-    ) -> anyhow::Result<()> {
+    fn list(&mut self, segment: &SegmentFile, list: &TxnIndex) -> anyhow::Result<()> {
         let path = txn_index::path_of(segment);
-        let is_written = match &list.problem {
-            Some(problem) => self.step(&path, format!("write it anew from the batches: {problem}")),
-            // The broker must not append to a file that is hard-linked into the quarantine.
-            None => !was_whole && self.apply,
-        };
-        if is_written {
+        if let Some(problem) = &list.problem
+            && self.step(&path, format!("write it anew from the batches: {problem}"))
+        {
             let bytes: Vec<u8> = list.entries.iter().flat_map(Aborted::encode).collect();
             self.quarantine.replace_list(&path, &bytes)?;
         }
@@ -582,11 +558,7 @@ impl Repair<'_> {
         if endings.count > 0 {
             // The other replicas may have other batches at the offsets of these markers.
             let next_offset = Offset::new(end.get() + endings.count);
-            lost_offsets::add(
-                self.quarantine.disk,
-                &self.folder.path,
-                Some(end..next_offset),
-            )?;
+            self.quarantine.list_lost(Some(end..next_offset))?;
             self.write_markers(&of_markers, end, endings)?;
             kept.retain(|(base, _)| *base < end);
             kept.push((end, &of_markers));

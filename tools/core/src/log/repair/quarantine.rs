@@ -4,9 +4,11 @@
 //! Each step is durable before the next begins. After a crash at any point, a rerun reaches the same
 //! result:
 //!
+//! - The list of lost offsets is written before anything is quarantined. Otherwise a rerun would take
+//!   the quarantine for that of a build that kept no list.
 //! - Indexes and checksums are removed first. They are derived data, and would be wrong for the new
 //!   segment.
-//! - The transaction index cannot be derived: it shows which markers were lost. It is hard-linked
+//! - The transaction index cannot be derived: it shows which markers were lost. It is copied
 //!   into the quarantine and stays until the segment is repaired and a new index replaces it.
 //! - A segment to be replaced is hard-linked into the quarantine. The new one is renamed over it
 //!   atomically, so one of the two always exists.
@@ -21,12 +23,14 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::Context;
-use corelog_log::inspect::CHECKSUMS_EXTENSION;
 use corelog_log::inspect::startup::QUARANTINE_DIR;
+use corelog_log::inspect::{ABORTED_EXTENSION, CHECKSUMS_EXTENSION};
 use corelog_log::quarantine_stem;
 use corelog_protocol::Offset;
 
 use super::disk::Disk;
+use super::lost_offsets;
+use crate::log::manifest::was_repaired;
 use crate::log::place::{PartitionDirectory, SegmentFile};
 use crate::log::survey::{Field, SegmentScan, indexes_of};
 use crate::log::txn_index;
@@ -41,22 +45,45 @@ const LEADER_EPOCH_AT: u64 = 12;
 pub(super) struct Quarantine<'a> {
     pub(super) disk: Disk<'a>,
     folder: PathBuf,
+    /// The partition's directory, if its lost offsets are listed there.
+    listing: Option<PathBuf>,
 }
 
 impl<'a> Quarantine<'a> {
-    /// `root` is the data directory; the directory is made when the first file goes there.
-    pub(super) fn new(disk: Disk<'a>, root: &Path, partition: &PartitionDirectory) -> Self {
+    /// `root` is the data directory, and `is_ours` if it is Corelog's. The directory is made when
+    /// the first file goes there.
+    pub(super) fn new(
+        disk: Disk<'a>,
+        root: &Path,
+        is_ours: bool,
+        partition: &PartitionDirectory,
+    ) -> Self {
+        // A list would hide the gaps that an earlier repair has left without one. If there is none,
+        // not even an empty one, the broker searches the whole log.
+        let has_unlisted_repair = was_repaired(partition) && !lost_offsets::exists(&partition.path);
         let since = SystemTime::now().duration_since(UNIX_EPOCH);
         let millis = since.map_or(0, |since| since.as_millis());
         let name = format!("{}-{millis}", quarantine_stem(&partition.name()));
         Quarantine {
             disk,
             folder: root.join(QUARANTINE_DIR).join(name),
+            listing: (is_ours && !has_unlisted_repair).then(|| partition.path.clone()),
         }
     }
 
     pub(super) fn path(&self) -> &Path {
         &self.folder
+    }
+
+    /// Adds to the partition's lost offsets, if they are listed.
+    pub(super) fn list_lost(
+        &self,
+        offsets: impl IntoIterator<Item = Range<Offset>>,
+    ) -> anyhow::Result<()> {
+        match &self.listing {
+            Some(dir) => lost_offsets::add(self.disk, dir, offsets),
+            None => Ok(()),
+        }
     }
 
     /// Quarantines a segment and its companion files.
@@ -182,10 +209,12 @@ impl<'a> Quarantine<'a> {
             return Ok(());
         }
         let place = self.place(file, suffix)?;
-        match self.disk.link(file, &place) {
-            Ok(()) => self.disk.sync_dir(&self.folder),
-            // Not every file system supports hard links.
-            Err(_) => self.copy(file, 0, &place),
+        // A transaction index may stay in service, and the broker appends to it.
+        let may_change = file.extension().is_some_and(|it| it == ABORTED_EXTENSION);
+        // Not every file system supports hard links.
+        match !may_change && self.disk.link(file, &place).is_ok() {
+            true => self.disk.sync_dir(&self.folder),
+            false => self.copy(file, 0, &place),
         }
     }
 
@@ -201,6 +230,13 @@ impl<'a> Quarantine<'a> {
 
     /// A free path for `file`, in a directory that is durable.
     fn place(&self, file: &Path, suffix: &str) -> anyhow::Result<PathBuf> {
+        if self
+            .listing
+            .as_deref()
+            .is_some_and(|it| !lost_offsets::exists(it))
+        {
+            self.list_lost(None)?;
+        }
         self.disk.create_dir_all(&self.folder)?;
         for dir in self.folder.ancestors().take(3) {
             self.disk.sync_dir(dir)?;

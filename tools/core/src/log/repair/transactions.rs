@@ -27,7 +27,7 @@ const NO_COORDINATOR: i32 = -1;
 pub(super) struct TxnIndex {
     /// What is wrong with its file.
     pub(super) problem: Option<String>,
-    /// The entries to write if the index is wrong or its segment is repaired.
+    /// The entries to write if the index is wrong.
     pub(super) entries: Vec<Aborted>,
     /// Summary of the corrected file.
     pub(super) summary: Summary,
