@@ -11,6 +11,8 @@ mod journal_replay;
 mod lost_offsets;
 mod lost_segments;
 mod partition;
+#[cfg(test)]
+mod power_cuts;
 mod producers;
 mod quarantine;
 mod segment_plan;
