@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 use std::thread;
 
-/// Bytes of one read.
+/// Bytes of one read, unless the range is shorter.
 const READ_BYTES: usize = 4 << 20;
 /// Pieces in memory: one being read, one ready, one with the caller.
 const PIECES: usize = 3;
@@ -42,9 +42,11 @@ impl SequentialFile {
         };
         let (sender, pieces) = sync_channel(1);
         let (used, free) = channel();
+        let length = range.end.saturating_sub(range.start).min(READ_BYTES as u64) as usize;
+        let read_bytes = READ_BYTES.min(length.next_multiple_of(ALIGNMENT) + ALIGNMENT);
         for _ in 0..PIECES {
             // The receiver lives in this function.
-            let _ = used.send(vec![0; READ_BYTES + ALIGNMENT]);
+            let _ = used.send(vec![0; read_bytes + ALIGNMENT]);
         }
         thread::Builder::new()
             .name("read".to_owned())
@@ -115,7 +117,8 @@ impl Reader {
     fn read(&mut self, mut memory: Vec<u8>, position: u64, end: u64) -> io::Result<Chunk> {
         let aligned = memory.as_ptr().align_offset(ALIGNMENT).min(ALIGNMENT);
         let skip = (position % ALIGNMENT as u64) as usize;
-        let buffer = &mut memory[aligned..aligned + READ_BYTES];
+        let read_bytes = memory.len() - ALIGNMENT;
+        let buffer = &mut memory[aligned..aligned + read_bytes];
         let at = position - skip as u64;
         let read = match self.file.read_at(buffer, at) {
             // Direct I/O fails on some file systems, and always at unaligned positions.
