@@ -35,6 +35,7 @@ from peers import FLUSH, ROOT, install_kafka
 PARTS = ["corelog", "librdkafka", "kafka", "copy", "many"]
 LOADS = {
     "lone": {"kind": "commit-latency", "rate": 1000, "warm-up": 1},
+    "large": {"kind": "produce", "batch-size": "1MiB", "partitions": 3, "slices": 1, "warm-up": 0.3},
     "read": {"kind": "consume", "slices": 1},
 }
 IDLE_SECONDS = 10
@@ -56,7 +57,7 @@ def corelog(options, size):
 
 
 def measure(options, cluster, servers, durability, load, *flags):
-    """The report of one load."""
+    """The report of one load, with the brokers' CPU time as `cpu_s`."""
     run(["sync"], FLUSH)
     workload, report = cluster.folder / "workload.toml", cluster.folder / "report.json"
     settings = {"record-size": "1KiB", "duration": options.seconds, **load}
@@ -65,8 +66,9 @@ def measure(options, cluster, servers, durability, load, *flags):
     command = [options.bench, "--brokers", servers, "--workload", workload, "--format", "json", "--output", report]
     command += [ON_THE_LAST_CORE]
     timeout = 300 + settings.get("warm-up", 0) + 20 * settings.get("duration", options.seconds)
+    before = cluster.cpu_seconds()
     run([*command, *(["--durability", durability] if durability else []), *flags], timeout)
-    return json.loads(report.read_text())
+    return {**json.loads(report.read_text()), "cpu_s": cluster.cpu_seconds() - before}
 
 
 def outage(options, cluster, servers, is_controller, is_silent):
