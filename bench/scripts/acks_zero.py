@@ -1,5 +1,4 @@
 #!/usr/bin/env python3
-# mypy: allow-untyped-calls
 """Proves that scaling a cluster loses no record at acks=0.
 
     bench/scripts/acks_zero.py KAFKA_JARS [--binaries target/release] [--folder DIR]
@@ -10,29 +9,23 @@ end because the clients have found their leaders. At last each topic must have e
 kcat. If anything fails, the brokers' files and logs stay.
 """
 
-import argparse
 import re
-import shutil
-import sys
-import tempfile
-import threading
 import time
-import urllib.request
+from functools import partial
 from pathlib import Path
-from subprocess import PIPE
 
-from clusters import ANSWER, Corelog
 from launcher import (
     START,
     Command,
     Failed,
-    Process,
-    end_by_signals,
-    free_ports,
     run,
+    run_main,
     until,
 )
-from peers import ROOT
+from rig import ROOT
+from rig.background import LineProducer
+from rig.cluster import Corelog
+from rig.script import command_line, kept_on_failure
 
 # The disk is shared with whatever else is on the machine.
 SETTINGS = (
@@ -48,37 +41,19 @@ QUIET_SECONDS = 3
 REDIRECT_SECONDS = 60
 
 
-class Producer(threading.Thread):
-    """Feeds numbered lines to a client. Each has a key before a colon, so that all partitions get some."""
+def start_producer(cluster: Corelog, topic: str, command: Command) -> LineProducer:
+    """Each line has a key before a colon, so that all partitions get some."""
+    cluster.corelog.create_topic(topic, PARTITIONS, 3)
+    log = cluster.folder / f"{topic}.log"
+    return cluster.enter_context(LineProducer(command, log, RECORDS_A_SECOND, lambda it: b"%d:%0100d" % (it, it)))
 
-    def __init__(self, cluster: Corelog, topic: str, command: Command) -> None:
-        super().__init__(daemon=True)
-        self.topic, self.sent = topic, 0
-        self._cluster, self._ending = cluster, threading.Event()
-        cluster.corelog("topic", "create", topic, f"--partitions={PARTITIONS}", "--replication-factor=3")
-        self._process = cluster.enter_context(Process(command, cluster.folder / f"{topic}.log", stdin=PIPE))
-        cluster.callback(self._ending.set)
-        self.start()
 
-    def run(self) -> None:
-        assert self._process.stdin
-        with self._process.stdin as lines:
-            while not self._ending.wait(1 / RECORDS_A_SECOND):
-                lines.write(f"{self.sent}:{self.sent:0100}\n".encode())
-                self.sent += 1
-
-    def finish(self) -> None:
-        self._ending.set()
-        self.join()
-        if self._process.wait_for_exit(START):
-            raise Failed(f"{self.topic} has failed")
-
-    def stored(self) -> list[str]:
-        return re.findall(r"(?m)\d{100}$", self._cluster.corelog("consume", self.topic, "-e"))
+def stored_in(cluster: Corelog, topic: str) -> list[str]:
+    return re.findall(r"(?m)\d{100}$", cluster.corelog("consume", topic, "-e"))
 
 
 def commands(cluster: Corelog, jars: Path) -> dict[str, Command]:
-    writer, servers = cluster.folder / "segmentio_writer", cluster.kafka_servers().removeprefix("kafka://")
+    writer, servers = cluster.folder / "segmentio_writer", cluster.bootstrap()
     run(["go", "build", "-C", ROOT / "tools/conformance/go", "-o", writer, "./segmentio_writer"], 10 * START)
     java = (
         f"org.apache.kafka.tools.ConsoleProducer --bootstrap-server {servers} --topic java --request-required-acks 0 "
@@ -88,17 +63,12 @@ def commands(cluster: Corelog, jars: Path) -> dict[str, Command]:
         "kafka-go": [writer, servers, "kafka-go"],
         "java": ["java", "-XX:TieredStopAtLevel=1", "-cp", f"{jars}/*", *java.split()],
         "librdkafka": f"kcat -P -E -b {servers} -t librdkafka -K: -X acks=0".split(),
-        "native": [cluster.binaries / "corelog", *f"produce native -b {cluster.servers()} -K: --acks=0 -q".split()],
+        "native": [*cluster.corelog.command, "produce", "native", "-K:", "--acks=0", "-q"],
     }
 
 
 def forwarded(cluster: Corelog) -> int:
-    total = 0
-    for broker in cluster.processes:
-        with urllib.request.urlopen(f"http://127.0.0.1:{cluster.http[broker]}/metrics", timeout=ANSWER) as response:
-            values = re.findall(r"(?m)^corelog_forwarded_produces_total\S* (\d+)$", response.read().decode())
-        total += sum(map(int, values))
-    return total
+    return int(cluster.total("forwarded_produces_total"))
 
 
 def wait_until_redirected(cluster: Corelog, step: str) -> None:
@@ -114,14 +84,11 @@ def wait_until_redirected(cluster: Corelog, step: str) -> None:
 
 
 def scale(cluster: Corelog) -> None:
-    cluster.kafka[NEW_BROKER], cluster.own[NEW_BROKER], cluster.http[NEW_BROKER] = free_ports(3)
-    cluster.programs[NEW_BROKER] = cluster.programs[1]
-    cluster.start(NEW_BROKER)
+    cluster.add_broker()
     until("the new broker leads", lambda: sum(it.leader == NEW_BROKER for it in cluster.partitions()) >= 3, step=0.5)
     wait_until_redirected(cluster, "a broker has joined")
 
-    cluster.stop(2)
-    cluster.start(2)
+    cluster.restart(2)
     until("the restarted broker leads", lambda: any(it.leader == 2 for it in cluster.partitions()), step=0.5)
     wait_until_redirected(cluster, "a broker was restarted")
 
@@ -132,40 +99,36 @@ def scale(cluster: Corelog) -> None:
 
 
 def verify(cluster: Corelog, jars: Path) -> None:
-    cluster.start(*cluster.ids)
-    producers = [Producer(cluster, topic, command) for topic, command in commands(cluster, jars).items()]
-    for producer in producers:
-        until(f"{producer.topic} writes", producer.stored, step=1)
+    producers = {topic: start_producer(cluster, topic, command) for topic, command in commands(cluster, jars).items()}
+    for topic in producers:
+        until(f"{topic} writes", partial(stored_in, cluster, topic), step=1)
     scale(cluster)
-    for producer in producers:
-        producer.finish()
+    for topic, producer in producers.items():
+        if producer.finish():
+            raise Failed(f"{topic} has failed")
     # Nothing tells when the last records are committed.
     time.sleep(QUIET_SECONDS)
     faults = 0
-    for producer in producers:
-        stored = producer.stored()
+    for topic, producer in producers.items():
+        stored = stored_in(cluster, topic)
         lost, duplicated = producer.sent - len(set(stored)), len(stored) - len(set(stored))
-        print(f"{producer.topic}: {producer.sent} records, {lost} lost, {duplicated} duplicated", flush=True)
+        print(f"{topic}: {producer.sent} records, {lost} lost, {duplicated} duplicated", flush=True)
         faults += lost + duplicated
     if faults:
         raise Failed("records are lost or duplicated")
 
 
 def main() -> None:
-    end_by_signals()
-    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    arguments = command_line(__doc__)
     arguments.add_argument("jars", type=Path, help="the folder of Kafka's jars")
-    arguments.add_argument("--binaries", type=Path, default=ROOT / "target/release")
     arguments.add_argument("--folder", type=Path, help="for the brokers' data")
     options = arguments.parse_args()
-    folder = Path(tempfile.mkdtemp(prefix="corelog-acks-zero-", dir=options.folder)).resolve()
-    try:
-        with Corelog(folder, NEW_BROKER - 1, options.binaries.resolve(), SETTINGS) as cluster:
-            verify(cluster, options.jars)
-    except Failed as why:
-        sys.exit(f"{why}\nThe brokers' files and logs stay in {folder}")
-    shutil.rmtree(folder)
+    with (
+        kept_on_failure(options.folder) as folder,
+        Corelog(folder, NEW_BROKER - 1, options.binaries, SETTINGS) as cluster,
+    ):
+        verify(cluster, options.jars)
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main)

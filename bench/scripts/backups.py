@@ -1,25 +1,21 @@
 #!/usr/bin/env python3
-# mypy: allow-untyped-calls
 """Backs up and restores loaded brokers in each way that the manual names, and compares every acknowledged record.
 
 A power cut follows each restore of files, before the kernel would write them back. Needs root, FUSE, loop devices,
 rsync and confluent-kafka.
 """
 
-import json
 import re
 import shutil
-import subprocess
 import time
-import urllib.request
 from pathlib import Path
-from typing import Any
 
-from clusters import ANSWER
 from faulty_machines import call
-from launcher import START, Failed, until
-from self_care import FIRST_SEGMENT, GrowingCluster
-from verified_load import Ends, Topic
+from launcher import Failed, until
+from rig.cluster import Corelog
+from rig.metrics import get
+from rig.verified_load import Ends, Topic
+from self_care import FIRST_SEGMENT
 from volumes import SYNC, WRITTEN, Machines, Scenario, run_scenarios
 
 TIERED = Topic("tiered", ("remote.storage.enable=true",), partitions=2)
@@ -27,23 +23,12 @@ COMPACTED = Topic("compacted", ("cleanup.policy=compact",), partitions=2)
 UNREPLICATED = Topic("unreplicated", partitions=3)
 
 
-def json_of(cluster: GrowingCluster, *arguments: str) -> Any:
-    return json.loads(cluster.corelog(*arguments, "--format=json"))
-
-
-def pipe_to_corelog(machines: Machines, text: str, *arguments: str) -> None:
-    command = [str(machines.binaries / "corelog"), *arguments, "--brokers", machines.servers()]
-    ended = subprocess.run(command, input=text, text=True, capture_output=True, timeout=START, check=False)
-    if ended.returncode:
-        raise Failed(ended.stderr)
-
-
 def copy_stopped(machines: Machines, *brokers: int) -> Ends:
     """Returns what was acknowledged when they had stopped. The load must be running."""
     machines.stop(*brokers)
     for broker in brokers:
         call("cp", "-a", machines.data_dir(broker), backup_of(machines, broker))
-        machines.check_directory(backup_of(machines, broker))
+        machines.verify_log(backup_of(machines, broker))
     ends = machines.load.acknowledged()
     machines.start_stopped()
     machines.load.wait_for_progress()
@@ -73,7 +58,7 @@ def mounted_snapshot(machines: Machines, broker: int) -> Path:
     """The data directory in the broker's snapshot."""
     mount_point = image_of(machines, broker).with_suffix("")
     machines.disks[broker].mount_snapshot(image_of(machines, broker), mount_point)
-    machines.check_directory(mount_point / machines.directory_name)
+    machines.verify_log(mount_point / machines.directory_name)
     return mount_point / machines.directory_name
 
 
@@ -168,7 +153,7 @@ def one_broker(machines: Machines) -> None:
     load, broker = machines.load, machines.random.choice(machines.ids)
     load.create(SYNC, WRITTEN)
     load.create(UNREPLICATED, replicas=1)
-    its_own = [(UNREPLICATED, it.index) for it in machines.partitions() if it.replicas == [broker]]
+    its_own = [(UNREPLICATED, it.number) for it in machines.partitions() if it.replicas == [broker]]
     with load.running():
         in_copy = copy_stopped(machines, broker)
         in_snapshot = take_snapshots(machines, broker)
@@ -246,7 +231,7 @@ def export(machines: Machines) -> None:
         ends = load.acknowledged()
         lines = machines.corelog("consume", SYNC.name, "-eq", "--format=json", "--isolation-level=read_committed")
         machines.corelog("topic", "create", "imported", f"--partitions={SYNC.partitions}")
-        pipe_to_corelog(machines, lines, "produce", "imported", "--json", "--keep-partitions")
+        machines.corelog("produce", "imported", "--json", "--keep-partitions", stdin=lines)
     load.compare(SYNC, ends, machines, "imported")
 
 
@@ -255,7 +240,7 @@ def wait_for_uploads(machines: Machines) -> Ends:
     ends = machines.load.acknowledged()
 
     def is_uploaded() -> bool:
-        (topic,) = json_of(machines, "topic", "describe", TIERED.name)
+        (topic,) = machines.corelog.json("topic", "describe", TIERED.name)
         uploaded = (it.get("tiers", {}).get("remote_end_offset") or 0 for it in topic["partitions"])
         return all(end >= ends[TIERED, partition] for partition, end in enumerate(uploaded))
 
@@ -264,7 +249,7 @@ def wait_for_uploads(machines: Machines) -> Ends:
 
 
 def url_of(machines: Machines) -> str:
-    (url,) = json_of(machines, "remote", "list", machines.store.as_uri())["clusters"]
+    (url,) = machines.corelog.json("remote", "list", machines.store.as_uri())["clusters"]
     return str(url)
 
 
@@ -275,7 +260,8 @@ def restore_beside(machines: Machines, name: str, ends: Ends) -> None:
 
 def wait_for_compacted_backup(machines: Machines, url: str, ends: Ends) -> None:
     def is_backed_up() -> bool:
-        partitions = (it for backup in json_of(machines, "remote", "list", url)["backups"] for it in backup["partitions"])
+        backups = machines.corelog.json("remote", "list", url)["backups"]
+        partitions = (it for backup in backups for it in backup["partitions"])
         return sum(1 for it in partitions if it["end_offset"] >= ends[COMPACTED, it["partition"]]) == COMPACTED.partitions
 
     until("the compacted topic is backed up", is_backed_up, step=0.3)
@@ -284,26 +270,25 @@ def wait_for_compacted_backup(machines: Machines, url: str, ends: Ends) -> None:
 def object_store(machines: Machines) -> None:
     """A new broker restores everything beside production, which then undoes the deletion of a topic."""
     load, folder = machines.load, machines.folder / "new"
-    folder.mkdir()
     machines.corelog("config", "set", "--cluster", f"remote.backup.topics={COMPACTED.name}")
     machines.corelog("config", "set", "--cluster", "remote.backup.users.enable=true")
-    pipe_to_corelog(machines, "the password of a test", "user", "create", "shop")
+    machines.corelog("user", "create", "shop", stdin="the password of a test")
     machines.corelog("acl", "add", "User:shop", "read", "topic", "orders")
     machines.corelog("quota", "set", "--user", "shop", "producer_byte_rate=1MiB")
     load.create(TIERED, COMPACTED)
-    with load.running(), GrowingCluster(folder, machines.binaries, machines.settings, size=1) as new:
+    with load.running():
         ends = wait_for_uploads(machines)
         url = url_of(machines)
         wait_for_compacted_backup(machines, url, ends)
-        new.start(1)
-        new.corelog("remote", "verify", url)
-        new.corelog("remote", "restore", url, "--all", "--replication-factor=1")
-        for topic in load.topics:
-            load.compare(topic, ends, new, topic.name)
-        new.corelog("remote", "restore", url, "--settings", "--users", "--quotas", "--acls")
-        for kind in "user", "quota", "acl":
-            if (restored := json_of(new, kind, "list")) != json_of(machines, kind, "list"):
-                raise Failed(f"the restored {kind}s differ: {restored}")
+        with Corelog(folder, 1, machines.binaries, machines.settings, shards=3) as new:
+            new.corelog("remote", "verify", url)
+            new.corelog("remote", "restore", url, "--all", "--replication-factor=1")
+            for topic in load.topics:
+                load.compare(topic, ends, new, topic.name)
+            new.corelog("remote", "restore", url, "--settings", "--users", "--quotas", "--acls")
+            for kind in "user", "quota", "acl":
+                if (restored := new.corelog.json(kind, "list")) != machines.corelog.json(kind, "list"):
+                    raise Failed(f"the restored {kind}s differ: {restored}")
     with load.running(COMPACTED):
         wait_for_uploads(machines)
         machines.corelog("topic", "delete", TIERED.name)
@@ -312,9 +297,7 @@ def object_store(machines: Machines) -> None:
 
 
 def takeover_code(machines: Machines) -> str | None:
-    broker = machines.controller()
-    with urllib.request.urlopen(f"http://{machines.host(broker)}:{machines.http[broker]}/health", timeout=ANSWER) as health:
-        setting = re.search(r"remote\.log\.lease\.takeover=([\w-]+)", health.read().decode())
+    setting = re.search(r"remote\.log\.lease\.takeover=([\w-]+)", get(machines.http[machines.controller()], "health"))
     return setting[1] if setting else None
 
 

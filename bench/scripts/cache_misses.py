@@ -9,20 +9,18 @@ matters. It sees all threads, but neither the kernel nor prefetches.
 import argparse
 import re
 import shutil
-import socket
 import struct
-import sys
 import tempfile
 from contextlib import closing
 from pathlib import Path
 
-from launcher import Failed, StandaloneBroker, end_by_signals, run, until
+from launcher import Failed, StandaloneBroker, run, run_main, until
+from rig.wire import CREATE_TOPICS, FETCH, PRODUCE, Connection, record_batch
 
 PARTITIONS = 100
 # The records of a batch, the bytes of a value, and the requests before and during the count. The
 # second load runs long enough to include the writes to the segments.
 LOADS = (1, 100, 30, 40), (2, 1000, 520, 260)
-PRODUCE, FETCH, CREATE_TOPICS = (0, 7), (1, 11), (19, 4)
 # An array of one topic, up to the number of its partitions.
 TOPIC = struct.pack(">ih5si", 1, 5, b"keyed", PARTITIONS)
 TIMEOUT = 120
@@ -32,35 +30,13 @@ VALGRIND = (
 )
 
 
-class Connection:
-    """Speaks Kafka's protocol, one request at a time."""
-
-    def __init__(self, address: str) -> None:
-        host, port = address.rsplit(":", 1)
-        with socket.create_connection((host, int(port)), TIMEOUT) as stream:
-            stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self.file = stream.makefile("rwb")
-
-    def send(self, api: tuple[int, int], body: bytes) -> None:
-        self.file.write(struct.pack(">ihhih", 10 + len(body), *api, 0, -1) + body)
-        self.file.flush()
-
-    def receive(self) -> bytes:
-        (length,) = struct.unpack(">i", self.file.read(4))
-        return self.file.read(length)[4:]
-
-    def close(self) -> None:
-        self.file.close()
-
-
 class Clients:
     """A producer, and a consumer that reads each produce before the next is sent."""
 
     def __init__(self, address: str) -> None:
-        self.producer, self.consumer = Connection(address), Connection(address)
+        self.producer, self.consumer = Connection(address, TIMEOUT), Connection(address, TIMEOUT)
         self.offsets, self.session, self.epoch = [0] * PARTITIONS, 0, 0
-        self.producer.send(CREATE_TOPICS, TOPIC + struct.pack(">hiiib", 1, 0, 0, 1000 * TIMEOUT, 0))
-        self.producer.receive()
+        self.producer.call(CREATE_TOPICS, 4, TOPIC + struct.pack(">hiiib", 1, 0, 0, 1000 * TIMEOUT, 0))
         until("all partitions have a leader", self.can_fetch)
 
     def can_fetch(self) -> bool:
@@ -73,11 +49,11 @@ class Clients:
             struct.pack(">iiqqi", index, -1, offset, -1, 1 << 20)
             for index, offset in enumerate(self.offsets)
         )
-        self.consumer.send(FETCH, head + TOPIC + b"".join(positions) + bytes(6))
+        self.consumer.send(FETCH, 11, head + TOPIC + b"".join(positions) + bytes(6))
 
     def receive_fetch(self) -> bool:
         """Moves the positions, and returns whether there was no error."""
-        response = self.consumer.receive()
+        response = self.consumer.receive().read()
         errors, self.session = struct.unpack_from(">4xhi", response)
         self.epoch += 1
         at, partition = 10 + len(TOPIC), struct.Struct(">ihq24xi")
@@ -90,14 +66,13 @@ class Clients:
         return not errors
 
     def exchange(self, records: int, value_bytes: int, requests: int) -> None:
-        batch = batch_of(records, value_bytes)
+        batch = record_batch([(None, bytes(value_bytes))] * records, timestamp=-1)
         batches = (struct.pack(">ii", index, len(batch)) + batch for index in range(PARTITIONS))
         produce = struct.pack(">hhi", -1, -1, 30_000) + TOPIC + b"".join(batches)
         for _ in range(requests):
             expected = [offset + records for offset in self.offsets]
             self.send_fetch(1)
-            self.producer.send(PRODUCE, produce)
-            results = self.producer.receive()[len(TOPIC) : -4]
+            results = self.producer.call(PRODUCE, 7, produce).read()[len(TOPIC) : -4]
             if error := max((code for (code,) in struct.iter_unpack(">4xh24x", results)), key=abs):
                 raise Failed(f"a produce has failed with error {error}")
             while self.receive_fetch() and self.offsets != expected:
@@ -108,24 +83,6 @@ class Clients:
     def close(self) -> None:
         self.producer.close()
         self.consumer.close()
-
-
-def varint(number: int) -> bytes:
-    """For numbers from 0 to 8,191."""
-    return bytes([2 * number] if number < 64 else [2 * number & 127 | 128, number >> 6])
-
-
-def batch_of(records: int, value_bytes: int) -> bytes:
-    covered = struct.pack(">hiqqqhii", 0, records - 1, -1, -1, -1, -1, -1, records)
-    for index in range(records):
-        record = bytes(2) + varint(index) + b"\1" + varint(value_bytes) + bytes(value_bytes + 1)
-        covered += varint(len(record)) + record
-    crc = 0xFFFFFFFF
-    for byte in covered:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
-    return struct.pack(">qiibI", 0, 9 + len(covered), -1, 2, crc ^ 0xFFFFFFFF) + covered
 
 
 def totals(profile: Path) -> dict[str, int]:
@@ -165,7 +122,6 @@ def main() -> None:
     parser.add_argument("brokers", nargs="+", type=Path, help="release builds of corelog-broker")
     parser.add_argument("--profiles", type=Path, help="a folder for callgrind's profiles")
     arguments = parser.parse_args()
-    end_by_signals()
     version = run(["valgrind", "--version"], TIMEOUT).strip()
     # In older versions, a thread that waits in io_uring_enter blocks all others.
     if [int(it) for it in re.findall(r"\d+", version)] < [3, 23]:
@@ -181,7 +137,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except (Failed, OSError, struct.error) as why:
-        sys.exit(f"cache_misses.py: {why}")
+    run_main(main, OSError, struct.error)

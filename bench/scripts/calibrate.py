@@ -1,5 +1,4 @@
 #!/usr/bin/env python3
-# mypy: allow-untyped-calls
 """Checks on Apache Kafka that corelog-bench measures what kafka-producer-perf-test measures.
 
     cargo build --release --package corelog-bench --features kafka-zstd
@@ -14,24 +13,33 @@ It needs two idle cores, 10 GB and about ten minutes. The flags repeat single ca
 import argparse
 import json
 import re
-import socket
 import statistics
 import struct
 import sys
 import tempfile
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from itertools import product
 from pathlib import Path
 from subprocess import PIPE
 from typing import BinaryIO, NamedTuple
 
-import distant_link
-from clusters import ask
-from launcher import START, Failed, Process, end_by_signals, free_ports, run, until
+import peers
+from launcher import (
+    START,
+    Failed,
+    Process,
+    free_ports,
+    run,
+    run_main,
+    until,
+)
 from markdown_tables import table
-from peers import CLIENT_CORE, PEERS, ROOT, serving
-from samples import Json
+from peers import CLIENT_CORE
+from rig import Json
+from rig.proxy import Proxy
+from rig.script import command_line
+from rig.wire import LENGTH_ENDS_AT, LIST_OFFSETS, METADATA, array, ask, string
 
 PARTITIONS, RECORD_BYTES, KEYS = 100, 1000, 10_000
 KEY_DISTRIBUTIONS = ("none", "random")
@@ -42,13 +50,13 @@ UNREACHABLE_RATE = 10_000_000
 MOST_WORSE, MOST_BYTES_APART = 0.2, 0.1
 # Kafka's tool prints its percentiles in whole milliseconds.
 ROUNDING_MS = 0.5
-LIST_OFFSETS, METADATA, DELETE_TOPICS = 2, 3, 20
+DELETE_TOPICS = 20
 JAVA_TOPIC = "perf-test"
-JAVA_TOPIC_LIST = struct.pack(">ih", 1, len(JAVA_TOPIC)) + JAVA_TOPIC.encode()
+JAVA_TOPIC_LIST = array([string(JAVA_TOPIC)])
 # A partition in a ListOffsets response, of which only the error code is read.
 LISTED_PARTITION = struct.Struct(">4xh16x")
 # Of a batch's header: the length of what follows that field, and the number of records.
-BATCH_HEADER, BEFORE_LENGTH = struct.Struct(">8xi45xi"), 12
+BATCH_HEADER = struct.Struct(">8xi45xi")
 
 
 class Case(NamedTuple):
@@ -65,11 +73,11 @@ class Figures(NamedTuple):
     stored_bytes: float
 
 
-class Kafka(NamedTuple):
+class Tools(NamedTuple):
     """A running broker, and the two tools on it."""
 
     options: argparse.Namespace
-    port: int
+    address: str
     folder: Path
 
     def with_our_tool(self, case: Case) -> Figures:
@@ -92,7 +100,7 @@ class Kafka(NamedTuple):
         }
         workload.write_text(json.dumps(keys))
         command = ["taskset", "-c", CLIENT_CORE, options.binaries / "corelog-bench", f"--workload={workload}"]
-        command += [f"--brokers=kafka://127.0.0.1:{self.port}", f"--openmessaging-output={result}"]
+        command += [f"--brokers=kafka://{self.address}", f"--openmessaging-output={result}"]
         command += [f"--producer-property={it}" for it in case.properties()]
         run(command, START + options.warm_up + options.seconds)
         figures: Json = json.loads(result.read_text())
@@ -113,7 +121,7 @@ class Kafka(NamedTuple):
         until("Kafka leads all partitions", self.create_java_topic, timeout=30, step=0.2)
         command = ["taskset", "-c", CLIENT_CORE, "java", "-Xmx512M", "-Duser.language=en"]
         command += ["-cp", f"{self.options.jars}/*", "org.apache.kafka.tools.ProducerPerformance", *flags]
-        command += [f"--bootstrap-server=127.0.0.1:{self.port}", f"--topic={JAVA_TOPIC}", "--reporting-interval=1000"]
+        command += [f"--bootstrap-server={self.address}", f"--topic={JAVA_TOPIC}", "--reporting-interval=1000"]
         command += [f"--record-size={RECORD_BYTES}", f"--key-distribution={case.keys}"]
         command += [] if case.keys == "none" else [f"--record-key-range={KEYS}"]
         command += ["--command-property", *case.properties()]
@@ -121,14 +129,14 @@ class Kafka(NamedTuple):
 
     def create_java_topic(self) -> bool:
         """Returns whether it is ready. A producer hangs if Kafka refuses its first batch and takes the second."""
-        ask(self.port, METADATA, 1, JAVA_TOPIC_LIST)
+        ask(self.address, METADATA, 1, JAVA_TOPIC_LIST)
         request = struct.pack(">i", -1) + JAVA_TOPIC_LIST + struct.pack(">i", PARTITIONS)
         request += b"".join(struct.pack(">iq", partition, -1) for partition in range(PARTITIONS))
-        listed = ask(self.port, LIST_OFFSETS, 1, request).read()[-PARTITIONS * LISTED_PARTITION.size :]
+        listed = ask(self.address, LIST_OFFSETS, 1, request).read()[-PARTITIONS * LISTED_PARTITION.size :]
         return not any(error for (error,) in LISTED_PARTITION.iter_unpack(listed))
 
     def delete_java_topic(self) -> None:
-        ask(self.port, DELETE_TOPICS, 1, JAVA_TOPIC_LIST + struct.pack(">i", 30_000))
+        ask(self.address, DELETE_TOPICS, 1, JAVA_TOPIC_LIST + struct.pack(">i", 30_000))
 
     def stored_bytes(self) -> float:
         """The bytes for a record of the topic that was just deleted, whose files Kafka keeps for a moment."""
@@ -155,11 +163,11 @@ def batches(segment: BinaryIO) -> Iterator[tuple[int, int]]:
     position = 0
     while len(header := segment.read(BATCH_HEADER.size)) == BATCH_HEADER.size:
         length, records = BATCH_HEADER.unpack(header)
-        position = segment.seek(position + BEFORE_LENGTH + length)
-        yield BEFORE_LENGTH + length, records
+        position = segment.seek(position + LENGTH_ENDS_AT + length)
+        yield LENGTH_ENDS_AT + length, records
 
 
-def compare(kafka: Kafka, case: Case) -> list[str]:
+def compare(kafka: Tools, case: Case) -> list[str]:
     """The cells of a row. The last one is empty if the tools agree."""
     try:
         ours, theirs = kafka.with_our_tool(case), kafka.with_kafkas_tool(case)
@@ -180,39 +188,38 @@ def on_kafka(options: argparse.Namespace) -> Iterator[list[str]]:
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=options.folder))).resolve()
         delays = options.delay_ms or (0, 30)
-        links = {it: stack.enter_context(socket.create_server(("127.0.0.1", 0))) for it in delays if it}
-        controller, *free = free_ports(len(links) + 2)
-        ports = dict(zip([0, *links], free, strict=True))
-        advertised = ports | {delay_ms: link.getsockname()[1] for delay_ms, link in links.items()}
+        links = {it: stack.enter_context(closing(Proxy(delay_s=it / 1000))) for it in delays if it}
+        controller, *free = (f"127.0.0.1:{it}" for it in free_ports(len(links) + 2))
+        addresses = dict(zip([0, *links], free, strict=True))
+        advertised = addresses | {delay_ms: link.address for delay_ms, link in links.items()}
         settings = [
-            f"listeners={listeners(ports)},CONTROLLER://127.0.0.1:{controller}",
+            f"listeners={listeners(addresses)},CONTROLLER://{controller}",
             f"advertised.listeners={listeners(advertised)}",
-            "listener.security.protocol.map=CONTROLLER:PLAINTEXT," + ",".join(f"DELAY{it}:PLAINTEXT" for it in ports),
+            "listener.security.protocol.map=CONTROLLER:PLAINTEXT," + ",".join(f"DELAY{it}:PLAINTEXT" for it in addresses),
             "inter.broker.listener.name=DELAY0",
-            f"controller.quorum.voters=1@127.0.0.1:{controller}",
+            f"controller.quorum.voters=1@{controller}",
             f"log.dirs={folder}/logs",
             f"num.partitions={PARTITIONS}",
             # The files of a deleted topic stay long enough to be opened, and go during the next warm-up.
             "log.segment.delete.delay.ms=2000",
         ]
-        stack.enter_context(serving(PEERS["kafka"], options.jars, "\n".join(settings), folder))
+        stack.enter_context(peers.kafka(options.jars, folder, *settings))
         for delay_ms, link in links.items():
-            distant_link.serve(link, ports[delay_ms], delay_ms / 1000)
+            link.switch(addresses[delay_ms])
         for _ in range(options.kafka_warm_ups):
-            print("warm-up:", Kafka(options, ports[0], folder).with_our_tool(Case("random", "none")), file=sys.stderr)
+            print("warm-up:", Tools(options, addresses[0], folder).with_our_tool(Case("random", "none")), file=sys.stderr)
         for delay_ms, *case in product(delays, options.keys or KEY_DISTRIBUTIONS, options.compression or ("none", "zstd")):
-            row = [str(delay_ms), *case, *compare(Kafka(options, ports[delay_ms], folder), Case(*case))]
+            row = [str(delay_ms), *case, *compare(Tools(options, addresses[delay_ms], folder), Case(*case))]
             print(*row, sep="; ", file=sys.stderr)
             yield row
 
 
-def listeners(ports: dict[int, int]) -> str:
-    return ",".join(f"DELAY{delay_ms}://127.0.0.1:{port}" for delay_ms, port in ports.items())
+def listeners(addresses: dict[int, str]) -> str:
+    return ",".join(f"DELAY{delay_ms}://{address}" for delay_ms, address in addresses.items())
 
 
 def main() -> None:
-    end_by_signals()
-    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    arguments = command_line(__doc__)
     add = arguments.add_argument
     add("jars", type=Path, help="the folder of Kafka's jars, 4.4 or later")
     add("--delay-ms", type=int, action="append", help="default: 0 and 30")
@@ -224,16 +231,12 @@ def main() -> None:
     add("--jvm-warm-up", type=int, default=10, help="the same for Kafka's tool")
     add("--kafka-warm-ups", type=int, default=2, help="pairs of loads that a new broker gets first")
     add("--folder", type=Path, help="for Kafka's data; default: the system's temporary folder")
-    add("--binaries", type=Path, default=ROOT / "target/release")
     options = arguments.parse_args()
-    try:
-        rows = list(on_kafka(options))
-    except (Failed, OSError) as why:
-        sys.exit(str(why))
+    rows = list(on_kafka(options))
     table(["delay, ms", "keys", "compression", "median, ms", "records/s", "stored bytes a record", "missed"], rows)
     if any(row[-1] for row in rows):
         sys.exit("corelog-bench does not measure what kafka-producer-perf-test measures")
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main, OSError)

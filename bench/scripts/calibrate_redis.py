@@ -12,18 +12,18 @@ client's event loop, so its latency is about half of what Little's law gives for
 
 import argparse
 import csv
-import json
-import resource
 import statistics
 import sys
 import tempfile
 from pathlib import Path
 from typing import NamedTuple
 
+import peers
 from calibrate import MOST_WORSE
-from launcher import START, Failed, end_by_signals, run
+from launcher import START, run, run_main
 from markdown_tables import table
-from peers import CLIENT_CORE, PEERS, ROOT, Broker, measure, serving
+from peers import CLIENT_CORE, Broker
+from rig.script import allow_all_open_files, command_line
 
 STREAMS, RECORD_BYTES = 16, 100
 
@@ -33,10 +33,9 @@ class Figures(NamedTuple):
     records_per_s: float
 
 
-def with_our_tool(options: argparse.Namespace, broker: Broker, connections: int, file: Path) -> Figures:
+def with_our_tool(options: argparse.Namespace, broker: Broker, connections: int, folder: Path) -> Figures:
     load = {"kind": "many-clients", "producers": connections, "partitions": STREAMS, "record-size": f"{RECORD_BYTES}B"}
-    measure(options.binaries / "corelog-bench", broker, "written", load, options.seconds, file)
-    report = json.loads(file.read_text())
+    report = peers.measure(options.binaries, broker, "written", load, options.seconds, folder)
     return Figures(report["latency"][0]["p50_us"], report["throughput"][0]["records_per_s"])
 
 
@@ -53,8 +52,8 @@ def compare(options: argparse.Namespace, connections: int) -> list[str]:
     our_runs, their_runs = [], []
     with tempfile.TemporaryDirectory() as folder:
         for _ in range(options.rounds):
-            with serving(PEERS["redis"], ["redis-server"], "everysec", Path(folder)) as broker:
-                our_runs.append(with_our_tool(options, broker, connections, Path(folder, "report.json")))
+            with peers.redis(["redis-server"], Path(folder), "everysec") as broker:
+                our_runs.append(with_our_tool(options, broker, connections, Path(folder)))
                 records = round(our_runs[-1].records_per_s * options.seconds)
                 their_runs.append(with_redis_benchmark(broker, connections, records))
     ours, theirs = (Figures(*map(statistics.median, zip(*it, strict=True))) for it in (our_runs, their_runs))
@@ -67,24 +66,18 @@ def compare(options: argparse.Namespace, connections: int) -> list[str]:
 
 
 def main() -> None:
-    end_by_signals()
-    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    arguments = command_line(__doc__)
     add = arguments.add_argument
     add("--connections", type=int, action="append", help="default: 1 and 2000")
     add("--seconds", type=int, default=2, help="of each load")
     add("--rounds", type=int, default=3)
-    add("--binaries", type=Path, default=ROOT / "target/release")
     options = arguments.parse_args()
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    try:
-        rows = [compare(options, it) for it in options.connections or (1, 2000)]
-    except (Failed, OSError) as why:
-        sys.exit(str(why))
+    allow_all_open_files()
+    rows = [compare(options, it) for it in options.connections or (1, 2000)]
     table(["connections", "median, µs", "records/s", "missed"], rows)
     if any(row[-1] for row in rows):
         sys.exit("corelog-bench does not measure what redis-benchmark measures")
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main, OSError)

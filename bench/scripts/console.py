@@ -16,25 +16,23 @@ import os
 import random
 import statistics
 import struct
-import sys
-import tempfile
-import threading
 import time
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from datetime import UTC, datetime
 from http.client import HTTPConnection, HTTPResponse
 from pathlib import Path
+from threading import Event
 from typing import Any, NamedTuple
 
 import replicated
-from clusters import Corelog, ask
-from launcher import START, Failed, Process, end_by_signals, until
+from launcher import START, Failed, Process, run_main, until
 from markdown_tables import spread
-from peers import ROOT
+from rig.background import Background
+from rig.cluster import Corelog
+from rig.script import command_line
+from rig.wire import CREATE_TOPICS, ask
 
-CREATE_TOPICS = 19
 PARTITIONS = 6
 REQUESTS = 200
 REFRESH_SECONDS = 5
@@ -63,16 +61,6 @@ class Console(NamedTuple):
             if expected not in (body := response.read()):
                 raise Failed(f"{path}: {body[-300:]!r}")
         return 1000 * (time.perf_counter() - start)
-
-
-@contextmanager
-def brokers(options: argparse.Namespace, size: int) -> Iterator[Corelog]:
-    with (
-        tempfile.TemporaryDirectory(prefix="data-", dir=options.folder) as folder,
-        Corelog(folder, size, options.binaries, ["log.segment.delete.step.bytes=2GiB"]) as cluster,
-    ):
-        cluster.start(*cluster.ids)
-        yield cluster
 
 
 @contextmanager
@@ -107,11 +95,11 @@ def tabs(options: argparse.Namespace) -> None:
             time.sleep(REFRESH_SECONDS)
         return 100 * float(cluster.cpu_seconds() - before) / (time.monotonic() - start)
 
-    with brokers(options, 3) as cluster:
+    with replicated.corelog(options, 3) as cluster:
         for number in range(100):
-            cluster.corelog("topic", "create", f"t{number}", "--partitions=10", "--replication-factor=3")
-        load = {"kind": "produce", "batch-size": "16KiB", "slices": 1, "warm-up": 0, "duration": None, "records": 2000}
-        replicated.measure(options, cluster, cluster.servers(), None, load, "--topic=t0")
+            cluster.corelog.create_topic(f"t{number}", 10, 3)
+        load = {"kind": "produce", "batch-size": "16KiB", "slices": 1, "warm-up": 0, "records": 2000}
+        replicated.measure(options, cluster, None, load, "--topic=t0")
         for number in range(10):
             cluster.corelog("group", "reset-offsets", f"g{number}", "--topic=t0", "--to-earliest", "--execute")
         cluster.wait_until_in_sync()
@@ -126,10 +114,10 @@ def tabs(options: argparse.Namespace) -> None:
 @contextmanager
 def searching(console: Console, rates: list[float]) -> Iterator[None]:
     """Searches the large topic for a text that it lacks. Adds the MB/s to `rates`."""
-    stop = threading.Event()
+    total = 0
 
-    def search() -> int:
-        total = 0
+    def search(stop: Event) -> None:
+        nonlocal total
         while not stop.is_set():
             read = 0
             with console.open("topics/large/records?text=customer-17") as response:
@@ -138,15 +126,11 @@ def searching(console: Console, rates: list[float]) -> Iterator[None]:
                         raise Failed(f"the search failed: {fields}")
                     read = fields.get("progress", {}).get("read_bytes", read)
             total += read
-        return total
 
-    with ThreadPoolExecutor() as pool:
-        start, read_bytes = time.monotonic(), pool.submit(search)
-        try:
-            yield
-        finally:
-            stop.set()
-        rates.append(read_bytes.result() / 1e6 / (time.monotonic() - start))
+    start = time.monotonic()
+    with Background(search):
+        yield
+    rates.append(total / 1e6 / (time.monotonic() - start))
 
 
 def first_pages(console: Console, topic: str) -> None:
@@ -163,14 +147,12 @@ def first_pages(console: Console, topic: str) -> None:
 
 
 def records(options: argparse.Namespace) -> None:
-    def measure(durability: str | None, load: dict[str, Any], *flags: str) -> Any:
-        return replicated.measure(options, cluster, cluster.servers(), durability, load, *flags)
-
-    with brokers(options, 1) as cluster, console_of(options, cluster) as console:
+    with replicated.corelog(options, 1) as cluster, console_of(options, cluster) as console:
         for topic, gigabytes in (("small", 0.1), ("large", options.large_gb)):
             cluster.corelog("topic", "create", topic, f"--partitions={PARTITIONS}", "--config=durability=written")
-            load = {"kind": "produce", "batch-size": "64KiB", "slices": 1, "warm-up": 0, "duration": None}
-            report = measure(None, {**load, "records": int(gigabytes * 1e9 / 1024)}, f"--topic={topic}")
+            load = {"kind": "produce", "batch-size": "64KiB", "slices": 1, "warm-up": 0}
+            load["records"] = int(gigabytes * 1e9 / 1024)
+            report = replicated.measure(options, cluster, None, load, f"--topic={topic}")
             row(f"the {topic} topic, GB", f"{report['verdict']['sent'] * 1024 / 1e9:.1f}")
         for topic in ("small", "large"):
             first_pages(console, topic)
@@ -183,14 +165,15 @@ def records(options: argparse.Namespace) -> None:
             for number in range(options.rounds):
                 for is_on in (True, False) if number % 2 else (False, True):
                     with searching(console, rates) if is_on else ExitStack():
-                        sides[is_on].append(measure(durability, replicated.LOADS[name])[table][0][field])
+                        report = replicated.measure(options, cluster, durability, replicated.LOADS[name])
+                    sides[is_on].append(report[table][0][field])
             ratios = [on / off for off, on in zip(*sides, strict=True)]
             row(figure, spread(sides[False]))
             row(f"beside a search at {statistics.median(rates):.0f} MB/s, ratio", spread(ratios, "{:.2f}"))
 
 
 def topics(options: argparse.Namespace) -> None:
-    with brokers(options, 1) as cluster:
+    with replicated.corelog(options, 1) as cluster:
         for first in range(0, options.topics, 100):
             names = [b"t%07d" % it for it in range(first, min(first + 100, options.topics))]
             # One partition and one replica; no assignments, no settings.
@@ -207,8 +190,7 @@ PARTS = {"tabs": tabs, "records": records, "topics": topics}
 
 
 def main() -> None:
-    end_by_signals()
-    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    arguments = command_line(__doc__)
     arguments.add_argument("--only", action="append", choices=PARTS, help="may be repeated")
     arguments.add_argument("--large-gb", type=float, default=5, help="the size of the large topic")
     arguments.add_argument("--topics", type=int, default=10_000)
@@ -216,16 +198,11 @@ def main() -> None:
     arguments.add_argument("--rounds", type=int, default=4)
     arguments.add_argument("--seconds", type=int, default=3, help="of each load, at least 3")
     arguments.add_argument("--folder", type=Path, default=Path(), help="for the brokers' data")
-    arguments.add_argument("--binaries", type=Path, default=ROOT / "target/release")
     options = arguments.parse_args()
-    options.bench = options.binaries.resolve() / "corelog-bench"
     print("| figure | measured |\n|---|---|")
-    try:
-        for part in options.only or PARTS:
-            PARTS[part](options)
-    except (Failed, OSError) as why:
-        sys.exit(str(why))
+    for part in options.only or PARTS:
+        PARTS[part](options)
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main, OSError)

@@ -1,26 +1,29 @@
-# mypy: allow-untyped-calls
 """Three brokers for half_dead.py, each with a disk, a wall clock and links that can be made faulty.
 
 The calling process must be root, in network and mount namespaces of its own. All brokers use its loopback
 interface. Each runs under its id as the group id, by which the kernel marks their connections.
 """
 
+import argparse
 import ctypes
 import fcntl
 import itertools
 import os
+import random
 import shutil
 import struct
 import subprocess
 import sys
 import tempfile
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from subprocess import PIPE
 
-from clusters import Corelog
 from figures.disks import unmount
-from launcher import START, Failed, Process, run, until
-from peers import ROOT
+from launcher import START, Command, Failed, Process, end_by_signals, run, until
+from rig import ROOT
+from rig.cluster import Corelog
+from rig.wire import host_and_port
 
 DISK_BYTES = 1 << 30
 MKFS = {"ext4": ("mkfs.ext4", "-qF", "-b4096", "-N16384", "-Jsize=16", "-Enodiscard"), "xfs": ("mkfs.xfs", "-qfK")}
@@ -36,6 +39,23 @@ FREQUENT_EXPIRY = ("log.retention.check.interval.ms=2000", "offsets.retention.ch
 
 def call(*command: str | Path) -> None:
     run(command, START)
+
+
+def add_seed_and_folder(parser: argparse.ArgumentParser, help_for_seed: str) -> None:
+    parser.add_argument("--seed", type=int, default=random.randrange(1 << 16), help=help_for_seed)
+    parser.add_argument("--folder", type=Path, help=argparse.SUPPRESS)
+
+
+def verify_if_in_namespaces(verify: Callable[[argparse.Namespace], None], options: argparse.Namespace) -> None:
+    """Returns only if this process is not the one that `rerun_in_namespaces` starts."""
+    end_by_signals()
+    if options.folder and os.getpid() == 1:
+        try:
+            call("ip", "link", "set", "lo", "up")
+            verify(options)
+        except Failed as failure:
+            sys.exit(f"FAILED: {failure}")
+        sys.exit()
 
 
 def rerun_in_namespaces(seed: int, *flags: str) -> bool:
@@ -116,9 +136,9 @@ class Disk:
             raise Failed(f"a disk's process has printed {line!r} instead of {response!r}")
 
 
-def mount_disks(cluster: Corelog, seed: int, file_system: str) -> dict[int, Disk]:
-    """A disk for each broker, which is mounted until the cluster ends."""
-    disks = {broker: Disk(cluster.folder / f"disk-{broker}", seed + broker, file_system) for broker in cluster.ids}
+def mount_disks(cluster: Corelog, brokers: Iterable[int], seed: int, file_system: str) -> dict[int, Disk]:
+    """A disk for each of these brokers, which is mounted until the cluster ends."""
+    disks = {broker: Disk(cluster.folder / f"disk-{broker}", seed + broker, file_system) for broker in brokers}
     # A disk's process would hang at its exit if it were the last to hold the file system that it serves.
     if ctypes.CDLL(None).unshare(CLONE_NEWNS):
         raise Failed("cannot create a mount namespace")
@@ -131,9 +151,8 @@ def mount_disks(cluster: Corelog, seed: int, file_system: str) -> dict[int, Disk
 
 class FaultyMachines(Corelog):
     def __init__(self, folder: Path, binaries: Path, seed: int) -> None:
-        call("ip", "link", "set", "lo", "up")
         super().__init__(folder, 3, binaries, SETTINGS + FREQUENT_EXPIRY)
-        self.disks = mount_disks(self, seed, "ext4")
+        self.disks = mount_disks(self, self.ids, seed, "ext4")
         for broker in self.ids:
             (folder / f"clock-{broker}").write_bytes(bytes(8))
         call("cc", "-shared", "-fPIC", "-o", folder / "wall_clock.so", ROOT / "bench/scripts/wall_clock.c")
@@ -141,13 +160,13 @@ class FaultyMachines(Corelog):
         call("nft", "add chain ip links marks { type filter hook output priority 0; }")
         call("nft", "add chain ip links losses { type filter hook input priority 0; }")
         for client, server in itertools.permutations(self.ids, 2):
-            connection = f"meta skgid {client} tcp dport {self.own[server]}"
+            connection = f"meta skgid {client} tcp dport {host_and_port(self.native[server])[1]}"
             call("nft", f"add rule ip links marks {connection} ct mark set {client}{server}")
 
     def data_dir(self, broker: int) -> Path:
         return self.disks[broker].mount_point / "data"
 
-    def command(self, broker: int) -> list[str]:
+    def command(self, broker: int) -> Command:
         clock = [f"LD_PRELOAD={self.folder}/wall_clock.so", f"WALL_CLOCK_OFFSET={self.folder}/clock-{broker}"]
         return ["setpriv", f"--regid={broker}", "--clear-groups", "env", *clock, *super().command(broker)]
 
@@ -170,4 +189,4 @@ class FaultyMachines(Corelog):
         for broker, disk in self.disks.items():
             disk.delay_flushes(0)
             self.shift_clock(broker, 0)
-        self.start(*(broker for broker in self.ids if broker not in self.processes))
+        self.start_stopped()

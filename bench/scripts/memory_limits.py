@@ -7,20 +7,26 @@ and 100 slow consumers, over TLS. It needs openssl, and the right to make a cgro
 
 import argparse
 import os
-import re
 import ssl
-import sys
 import tempfile
 import threading
 import time
-import urllib.request
 from collections import Counter
 from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
 from contextlib import ExitStack
 from pathlib import Path
 
-from launcher import START, Failed, StandaloneBroker, end_by_signals, run, until
+from launcher import (
+    START,
+    Failed,
+    StandaloneBroker,
+    run,
+    run_main,
+    until,
+)
 from memory_load import Client, Connection, Topic, topics
+from rig.metrics import sums
+from rig.script import command_line
 
 MIB = 1 << 20
 SAMPLE_S, SCRAPE_S = 0.1, 5
@@ -104,11 +110,7 @@ def start(arguments: argparse.Namespace, folder: Path, cgroup: Cgroup) -> tuple[
 
 def metrics(broker: StandaloneBroker) -> Counter[str]:
     """Summed over their labels."""
-    sums: Counter[str] = Counter()
-    with urllib.request.urlopen(f"http://{broker.addresses['http']}/metrics", timeout=START) as response:
-        for name, value in re.findall(r"^corelog_(?!partition_)(\w+).* (\d+)$", response.read().decode(), re.MULTILINE):
-            sums[name] += int(value)
-    return sums
+    return Counter({name: int(it) for name, it in sums(broker.addresses["http"]).items()})
 
 
 def unmet(limit: int, peaks: Counter[str], producers: list[Client], consumers: list[Client]) -> list[str]:
@@ -158,13 +160,13 @@ def trial(arguments: argparse.Namespace, limit: int, load: list[Topic], stop: th
         broker, tls = start(arguments, folder, cgroup)
         stack.enter_context(broker)
         stack.callback(stop.set)
-        port = int(broker.addresses["kafka"].rsplit(":", 1)[1])
+        address = broker.addresses["kafka"]
 
         def client(topic: Topic) -> Client:
-            return Client(stack.enter_context(Connection(port, tls, topic)), stop)
+            return Client(stack.enter_context(Connection(address, tls, topic)), stop)
 
         for topic in load:
-            with Connection(port, tls, topic) as connection:
+            with Connection(address, tls, topic) as connection:
                 connection.create()
         producers = [client(it) for it in load]
         consumers = [client(it) for it in load for _ in range(it.consumers)]
@@ -195,14 +197,12 @@ def trial(arguments: argparse.Namespace, limit: int, load: list[Topic], stop: th
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--binaries", type=Path, required=True, help="the folder of corelog-broker")
+    parser = command_line(__doc__)
     parser.add_argument("--limits", type=int, nargs="+", default=[256, 1024], metavar="MIB")
     parser.add_argument("--seconds", type=int, default=600, help="merges need about 60")
     parser.add_argument("--cores", default="2", help="the broker's setting")
     parser.add_argument("--data-dir", type=Path, help="on a disk, with 5 GB free for each limit")
     arguments, load = parser.parse_args(), topics()
-    end_by_signals()
     with ThreadPoolExecutor(len(arguments.limits)) as pool, ExitStack() as stops:
         trials = []
         for mib in arguments.limits:
@@ -213,7 +213,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except (Failed, OSError) as why:
-        sys.exit(f"memory_limits.py: {why}")
+    run_main(main, OSError)

@@ -3,7 +3,6 @@
 A topic repeats a few batches, so that clients cost little and a consumer knows each offset's bytes.
 """
 
-import gzip
 import itertools
 import random
 import socket
@@ -15,19 +14,20 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 
-from figures.raw_client import (
-    BATCH_HEADER,
+from figures.raw_client import BATCH_HEADER, FETCH_BYTES, FETCH_WAIT_MS
+from launcher import START, Failed
+from rig.wire import (
+    CREATE_TOPICS,
     FETCH,
-    FETCH_BYTES,
-    FETCH_WAIT_MS,
     LENGTH_ENDS_AT,
     PRODUCE,
-    crc32c,
-    varint,
+    array,
+    host_and_port,
+    record_batch,
+    request,
+    string,
 )
-from launcher import START, Failed
 
-CREATE_TOPICS = 19
 # The broker sets the base offset and the leader epoch, which come before this.
 MAGIC_AT = 16
 EMPTY_BATCH_BYTES = 61
@@ -36,24 +36,11 @@ RECEIVE_BUFFER_BYTES, RESPONSE_BYTES = 64 << 10, 50 << 20
 TIERED = {"remote.storage.enable": "true", "local.retention.bytes": "1", "file.delete.delay.ms": "0"}
 
 
-def string(value: str) -> bytes:
-    return struct.pack(">h", len(value)) + value.encode()
-
-
-def array(items: Sequence[bytes]) -> bytes:
-    return b"".join([struct.pack(">i", len(items)), *items])
-
-
 def batch(records: int, value_bytes: int, is_compressed: bool) -> bytes:
     """Batches of different sizes have different keys."""
-    body, values, now = b"", random.Random(value_bytes), int(time.time() * 1000)
-    for delta in range(records):
-        key, value = f"{value_bytes}-{delta}".encode(), values.randbytes(value_bytes)
-        record = b"\0\0" + varint(delta) + varint(len(key)) + key + varint(len(value)) + value + b"\0"
-        body += varint(len(record)) + record
-    checked = struct.pack(">hiqqqhii", is_compressed, records - 1, now, now, -1, -1, -1, records)
-    checked += gzip.compress(body) if is_compressed else body
-    return struct.pack(">qiibI", 0, len(checked) + 9, -1, 2, crc32c(checked)) + checked
+    values = random.Random(value_bytes)
+    fields = [(f"{value_bytes}-{it}".encode(), values.randbytes(value_bytes)) for it in range(records)]
+    return record_batch(fields, codec="gzip" if is_compressed else "none")
 
 
 @dataclass
@@ -99,9 +86,9 @@ def topics() -> list[Topic]:
 class Connection(ExitStack):
     """To one broker, for one topic."""
 
-    def __init__(self, port: int, tls: ssl.SSLContext, topic: Topic) -> None:
+    def __init__(self, address: str, tls: ssl.SSLContext, topic: Topic) -> None:
         super().__init__()
-        self.port, self.tls, self.topic = port, tls, topic
+        self.address, self.tls, self.topic = address, tls, topic
         # The correlation id, the topic, and the number of partitions.
         self.head_bytes = 14 + len(topic.name)
         self.connect()
@@ -112,11 +99,10 @@ class Connection(ExitStack):
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_BYTES)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.socket.settimeout(START)
-        self.socket.connect(("127.0.0.1", self.port))
+        self.socket.connect(host_and_port(self.address))
 
     def send(self, api: int, version: int, head: bytes, of_topic: bytes) -> None:
-        head = struct.pack(">hhih", api, version, 0, -1) + head + array([string(self.topic.name)])
-        self.socket.sendall(struct.pack(">i", len(head) + len(of_topic)) + head + of_topic)
+        self.socket.sendall(request(api, version, head + array([string(self.topic.name)]) + of_topic))
 
     def read(self, length: int) -> memoryview:
         rest = whole = memoryview(bytearray(length))

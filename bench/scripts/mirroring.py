@@ -1,5 +1,4 @@
 #!/usr/bin/env python3
-# mypy: allow-untyped-calls
 """Measures `corelog mirror` beside MirrorMaker 2, from one Kafka to a fresh Corelog at `sync`.
 
 Each copies a backlog, of which the first half warms it up, and then follows 1,000 records a second.
@@ -8,16 +7,13 @@ It takes about two minutes, and needs a JDK, Maven and Python's confluent-kafka.
 """
 
 import argparse
-import json
 import os
 import random
 import statistics
-import sys
 import tempfile
 import time
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 import peers
@@ -28,18 +24,20 @@ from launcher import (
     Command,
     Failed,
     Process,
-    StandaloneBroker,
-    end_by_signals,
     run,
+    run_main,
     until,
 )
 from markdown_tables import table
+from rig.cluster import Corelog
+from rig.kafka import download_jars
+from rig.script import command_line
 
 TOPIC, PARTITIONS, RECORD_BYTES, BATCH_BYTES, RATE = "records", 8, 1024, 256 << 10, 1000
 WARM_UP_SECONDS = 2
 
 
-class Cluster:
+class Client:
     def __init__(self, bootstrap: str) -> None:
         self.bootstrap = bootstrap
         self.settings: dict[str, str | float] = {"bootstrap.servers": bootstrap, "log_level": 0}
@@ -56,7 +54,7 @@ class Cluster:
         return until(f"{count} records are copied", lambda: found if (found := sum(self.ends())) >= count else 0)
 
 
-def fill(kafka: Cluster, count: int) -> None:
+def fill(kafka: Client, count: int) -> None:
     kafka.admin.create_topics([NewTopic(TOPIC, PARTITIONS)])[TOPIC].result()
     until("Kafka serves the topic", kafka.ends)
     producer = Producer(kafka.settings | {"batch.size": BATCH_BYTES, "linger.ms": 1000, "enable.idempotence": True})
@@ -69,27 +67,20 @@ def fill(kafka: Cluster, count: int) -> None:
     kafka.await_records(count)
 
 
-@contextmanager
-def fresh_corelog(binaries: Path, folder: Path) -> Iterator[StandaloneBroker]:
+def fresh_corelog(binaries: Path, folder: Path) -> Corelog:
     run(["sync"], peers.FLUSH)
-    with tempfile.TemporaryDirectory(dir=folder) as data:
-        command = ["taskset", "-c", peers.BROKER_CORE, f"{binaries}/corelog-broker", f"--data-dir={data}/data"]
-        with StandaloneBroker(command, Path(data, "log")) as broker:
-            yield broker
+    return peers.corelog(binaries, folder)
 
 
-def native_rate(binaries: Path, broker: StandaloneBroker, folder: Path) -> float:
+def native_rate(binaries: Path, broker: Corelog, folder: Path) -> float:
     load = {"kind": "full-speed", "partitions": PARTITIONS, "batch-size": f"{BATCH_BYTES >> 10}KiB", "warm-up": 1}
-    target, report = peers.Broker(broker.addresses["native"], broker), folder / "report.json"
-    peers.measure(binaries / "corelog-bench", target, "sync", load, 3, report)
-    return float(json.loads(report.read_text())["sustained"][0]["mb_per_s"])
+    report = peers.measure(binaries, peers.Broker(broker.servers(), broker.processes[1]), "sync", load, 3, folder)
+    return float(report["sustained"][0]["mb_per_s"])
 
 
-def mirror_maker(cache: Path, source: Cluster, target: Cluster, folder: Path) -> Command:
+def mirror_maker(cache: Path, source: Client, target: Client, folder: Path) -> Command:
     """It has batches as large as the source's, since its default of 16 KiB would slow it."""
-    copy = ["mvn", "--batch-mode", "--quiet", "--file", f"{peers.ROOT}/tools/conformance/java/pom.xml"]
-    copy += ["--activate-profiles", "mirror-maker", "dependency:copy-dependencies"]
-    jars = peers.kept(cache / "mirror-maker", lambda it: run([*copy, f"-DoutputDirectory={it}"], peers.INSTALL))
+    jars = peers.kept(cache / "mirror-maker", partial(download_jars, "mirror-maker"))
     (file := folder / "mm2.properties").write_text(
         f"""
         clusters=kafka,corelog
@@ -118,7 +109,7 @@ def mirror_maker(cache: Path, source: Cluster, target: Cluster, folder: Path) ->
     return [*java.split(), "-cp", f"{jars}/*", "org.apache.kafka.connect.mirror.MirrorMaker", file]
 
 
-def lags_ms(source: Cluster, target: Cluster, seconds: int) -> list[float]:
+def lags_ms(source: Client, target: Client, seconds: int) -> list[float]:
     """From the time at which a record is due at Kafka's producer, until Corelog's consumer has it."""
     count, lags = (WARM_UP_SECONDS + seconds) * RATE, []
 
@@ -142,53 +133,50 @@ def lags_ms(source: Cluster, target: Cluster, seconds: int) -> list[float]:
     return lags[WARM_UP_SECONDS * RATE :]
 
 
-def measure(command: Command, source: Cluster, target: Cluster, seconds: int, log: Path) -> list[str]:
+def measure(command: Command, source: Client, target: Client, seconds: int, log: Path) -> list[str]:
     total = sum(source.ends())
     with Process(["taskset", "-c", peers.CLIENT_CORE, *command], log, name="the copier") as process:
-        usage = peers.Broker("", process)
         process.wait_until_ready(lambda: TOPIC in target.admin.list_topics(timeout=START).topics)
         megabytes = (total - target.await_records(total // 2)) * RECORD_BYTES / 1e6
         if not megabytes:
             raise Failed("the backlog is too small to measure: raise --records")
-        start, cpu = time.monotonic(), usage.cpu_seconds()
+        start, cpu = time.monotonic(), process.cpu_seconds()
         target.await_records(total)
-        rate, cpu = megabytes / (time.monotonic() - start), usage.cpu_seconds() - cpu
+        rate, cpu = megabytes / (time.monotonic() - start), process.cpu_seconds() - cpu
         lags = statistics.quantiles(lags_ms(source, target, seconds), n=100)
-        memory = usage.memory("VmHWM") >> 20
+        memory = process.memory("VmHWM") >> 20
     return [f"{rate:.0f}", f"{1000 * cpu / megabytes:.2f}", str(memory), f"{lags[49]:.0f}", f"{lags[98]:.0f}"]
 
 
-def main(options: argparse.Namespace, folder: Path) -> None:
+def compare(options: argparse.Namespace, folder: Path) -> None:
     jars, _ = peers.install_kafka(options.cache)
     with fresh_corelog(options.binaries, folder) as broker:
         rows = [["a native producer", f"{native_rate(options.binaries, broker, folder):.0f}", *[""] * 4]]
-    with peers.serving(peers.PEERS["kafka"], jars, "", folder) as kafka:
+    with peers.kafka(jars, folder) as kafka:
         os.sched_setaffinity(0, {int(peers.CLIENT_CORE)})
-        source = Cluster(kafka.address.removeprefix("kafka://"))
+        source = Client(kafka.address.removeprefix("kafka://"))
         fill(source, options.records)
         for name in "MirrorMaker 2", "`corelog mirror`":
             with fresh_corelog(options.binaries, folder) as broker:
-                target = Cluster(broker.addresses["kafka"])
+                target = Client(broker.bootstrap())
                 if name == "MirrorMaker 2":
                     command = mirror_maker(options.cache, source, target, folder)
                 else:
-                    command = [options.binaries / "corelog", "mirror", "run", f"--source={source.bootstrap}"]
-                    command = [*command, f"--brokers={broker.addresses['native']}"]
+                    command = [*broker.corelog.command, "mirror", "run", f"--source={source.bootstrap}"]
                 rows.append([name, *measure(command, source, target, options.seconds, folder / "copier.log")])
     table(["", "MB/s", "CPU seconds per GB", "peak memory, MiB", "p50 lag, ms", "p99 lag, ms"], rows)
 
 
-if __name__ == "__main__":
-    parser = argparse.ArgumentParser(description=__doc__)
+def main() -> None:
+    parser = command_line(__doc__)
     parser.add_argument("--records", type=int, default=2_000_000, help="in the backlog, of 1 KiB each")
     parser.add_argument("--seconds", type=int, default=10, help="of the measurement of the lag")
     parser.add_argument("--folder", type=Path, help="for the brokers' data")
-    parser.add_argument("--cache", type=Path, default=Path.home() / ".cache/corelog-peers")
-    parser.add_argument("--binaries", type=Path, default=peers.ROOT / "target/release")
+    parser.add_argument("--cache", type=Path, default=peers.CACHE)
     arguments = parser.parse_args()
-    end_by_signals()
-    try:
-        with tempfile.TemporaryDirectory(dir=arguments.folder) as scratch:
-            main(arguments, Path(scratch))
-    except (Failed, OSError, KafkaException) as why:
-        sys.exit(str(why))
+    with tempfile.TemporaryDirectory(dir=arguments.folder) as scratch:
+        compare(arguments, Path(scratch))
+
+
+if __name__ == "__main__":
+    run_main(main, OSError, KafkaException)

@@ -1,4 +1,3 @@
-# mypy: allow-untyped-calls
 """A light load of librdkafka that times every acknowledgement: of records, transactions and offset commits."""
 
 import random
@@ -7,12 +6,14 @@ from collections import Counter
 from collections.abc import Callable
 from functools import partial
 from queue import SimpleQueue
+from threading import Event
 from typing import NamedTuple
 
-from clusters import Corelog
 from confluent_kafka import Consumer, KafkaError, Message, Producer
 from launcher import START, Failed, until
-from timelines import Loops, Span
+from rig.background import Background
+from rig.cluster import Corelog
+from timelines import Span
 
 KEYS = 1000
 OFFSET_COMMIT_S = 1
@@ -52,18 +53,15 @@ class Acknowledgement(NamedTuple):
 class MixedLoad:
     """Each topic has a producer, and one consumer of a group reads them all."""
 
-    def __init__(self, cluster: Corelog, producers: Loops, consumers: Loops) -> None:
+    def __init__(self, cluster: Corelog, producers: Background, consumers: Background) -> None:
         """Returns once the clients have found their leaders and coordinators, which is not timed."""
         self.acknowledgements: SimpleQueue[Acknowledgement] = SimpleQueue()
-        self._servers = cluster.kafka_servers().removeprefix("kafka://")
+        self._servers = cluster.bootstrap()
         self._producers, self._consumers = producers, consumers
         self._produced: Counter[str] = Counter()
         self._consumed: Counter[str | None] = Counter()
         for topic in TOPICS:
-            settings = (f"--config={it}" for it in topic.settings)
-            cluster.corelog(
-                "topic", "create", topic.name, f"--partitions={topic.partitions}", "--replication-factor=3", *settings
-            )
+            cluster.corelog.create_topic(topic.name, topic.partitions, 3, *topic.settings)
         cluster.wait_until_in_sync()
         for topic in TOPICS:
             producers.start(partial(self._produce, topic))
@@ -92,7 +90,7 @@ class MixedLoad:
     def _acknowledged(self, what: str, began: float) -> None:
         self.acknowledgements.put(Acknowledgement(Span.since(began), what))
 
-    def _produce(self, topic: Topic) -> None:
+    def _produce(self, topic: Topic, stopping: Event) -> None:
         def delivered(began: float, error: KafkaError | None, message: Message) -> None:
             if error:
                 raise Failed(f"the producer of {topic.name} reports {error}")
@@ -106,7 +104,7 @@ class MixedLoad:
         if topic == TRANSACTIONAL:
             producer.init_transactions(START)
         value, due = random.randbytes(topic.value_bytes), time.monotonic()
-        while not self._producers.stopping.is_set():
+        while not stopping.is_set():
             if topic == TRANSACTIONAL:
                 producer.begin_transaction()
             for key in random.sample(range(KEYS), topic.records):
@@ -124,13 +122,13 @@ class MixedLoad:
         if producer.flush(START):
             raise Failed(f"records of {topic.name} are never acknowledged")
 
-    def _consume(self) -> None:
+    def _consume(self, stopping: Event) -> None:
         consumer = Consumer({
             "bootstrap.servers": self._servers, "group.id": "mixed", "auto.offset.reset": "earliest",
             "enable.auto.commit": False, "fetch.min.bytes": 256 << 10,
         })
         consumer.subscribe([it.name for it in TOPICS])
-        while not self._consumers.stopping.wait(OFFSET_COMMIT_S):
+        while not stopping.wait(OFFSET_COMMIT_S):
             messages = consumer.consume(10_000, 0)
             for message in messages:
                 if message.error():

@@ -2,13 +2,13 @@
 
 import json
 import urllib.parse
-import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 from launcher import Failed, Process, free_ports, until
-from peers import ROOT
+from rig import ROOT
+from rig.metrics import get
 
 BROKERS, SHARDS, REPLICAS = 6, 2, 3
 # One producer writes these to `orders`, and the group `shipping` reads them.
@@ -23,16 +23,16 @@ Lines = dict[str, float]
 
 
 class Prometheus(Process):
-    def __init__(self, folder: Path, ports_by_job: dict[str, list[int]], is_summed: bool) -> None:
+    def __init__(self, folder: Path, targets_by_job: dict[str, list[str]], is_summed: bool) -> None:
         [port] = free_ports(1)
-        self.url, folder = f"http://127.0.0.1:{port}/api/v1", folder / f"prometheus-{port}"
+        self.address, folder = f"127.0.0.1:{port}", folder / f"prometheus-{port}"
         jobs = [
             {
                 "job_name": job,
                 "params": {"shards": ["sum"]} if is_summed else {},
-                "static_configs": [{"targets": [f"127.0.0.1:{it}" for it in ports]}],
+                "static_configs": [{"targets": targets}],
             }
-            for job, ports in ports_by_job.items()
+            for job, targets in targets_by_job.items()
         ]
         config = {
             "global": {"scrape_interval": "3s", "evaluation_interval": "3s"},
@@ -42,11 +42,10 @@ class Prometheus(Process):
         folder.mkdir()
         (folder / "config.yml").write_text(json.dumps(config))
         flags = [f"--config.file={folder}/config.yml", f"--storage.tsdb.path={folder}/data"]
-        super().__init__(["prometheus", *flags, f"--web.listen-address=127.0.0.1:{port}"], folder / "log")
+        super().__init__(["prometheus", *flags, f"--web.listen-address={self.address}"], folder / "log")
 
     def _get(self, path: str) -> dict[str, Any]:
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"{self.url}/{path}") as response:
-            return dict(json.load(response)["data"])
+        return dict(json.loads(get(self.address, f"api/v1/{path}"))["data"])
 
     def query(self, expression: str) -> list[tuple[Labels, float]]:
         found = self._get("query?" + urllib.parse.urlencode({"query": expression}))

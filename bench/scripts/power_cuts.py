@@ -1,5 +1,4 @@
 #!/usr/bin/env python3
-# mypy: allow-untyped-calls
 """Cuts the power under loaded brokers on ext4 and XFS, and compares every acknowledged record.
 
 Nothing may be lost at `sync`, or at `written` with flush.messages=1. Otherwise `written` may lose its last seconds to
@@ -8,7 +7,7 @@ a power cut, and nothing to a kill. Needs root, FUSE, loop devices and confluent
 
 import time
 
-from verified_load import Topic
+from rig.verified_load import Topic
 from volumes import (
     FLUSHED,
     SLOW_FLUSH_S,

@@ -17,20 +17,28 @@ The parts, for --only:
 """
 
 import argparse
-import json
-import os
 import signal
-import subprocess
-import sys
-import tempfile
 import time
-from contextlib import contextmanager
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
-from clusters import Corelog, Kafka
-from launcher import Failed, Process, end_by_signals, last_line, run, until
+import workloads
+from launcher import (
+    START,
+    Failed,
+    Process,
+    run,
+    run_main,
+    until,
+)
 from markdown_tables import spread, table
-from peers import FLUSH, ROOT, install_kafka
+from peers import CACHE, FLUSH, install_kafka
+from rig import Json
+from rig.cluster import Cluster, Corelog
+from rig.kafka import Kafka
+from rig.script import absolute, command_line
+from rig.wire import Partition, host_and_port
 
 PARTS = ["corelog", "librdkafka", "kafka", "copy", "many"]
 LOADS = {
@@ -39,62 +47,52 @@ LOADS = {
     "read": {"kind": "consume", "slices": 1},
 }
 IDLE_SECONDS = 10
-# Brokers take the cores from the first on, so the clients keep to the last.
-ON_THE_LAST_CORE = f"--client-cores={max(os.sched_getaffinity(0))},"
+# With these exceptions, Kafka has its defaults.
+KAFKA_SETTINGS = (
+    "default.replication.factor=3", "min.insync.replicas=2",
+    # Delete at once, so that deletions do not disturb later measurements.
+    "log.segment.delete.delay.ms=0", "log.initial.task.delay.ms=0", "log.retention.check.interval.ms=1000",
+)
 
 
-@contextmanager
-def running(options, kind, size, *arguments):
-    with tempfile.TemporaryDirectory(prefix="data-", dir=options.folder) as folder:
-        with kind(folder, size, *arguments) as cluster:
-            cluster.start(*cluster.ids)
-            yield cluster
-
-
-def corelog(options, size):
+def corelog(options: argparse.Namespace, size: int, *settings: str, program: Path | None = None) -> Corelog:
     # Delete topics without delay, as Kafka is configured to here.
-    return running(options, Corelog, size, options.binaries, ["log.segment.delete.step.bytes=2GiB"])
+    settings += ("log.segment.delete.step.bytes=2GiB",)
+    return Corelog(options.folder, size, options.binaries, settings, program=program, is_temporary=True)
 
 
-def measure(options, cluster, servers, durability, load, *flags):
-    """The report of one load, with the brokers' CPU time as `cpu_s`."""
+def measure(options: argparse.Namespace, cluster: Corelog, durability: str | None, load: Json, *flags: str) -> Json:
+    """The report of one load, with the brokers' CPU time as `cpu_s`. It lasts --seconds, unless it has `records`."""
     run(["sync"], FLUSH)
-    workload, report = cluster.folder / "workload.toml", cluster.folder / "report.json"
-    settings = {"record-size": "1KiB", "duration": options.seconds, **load}
-    settings = {key: value for key, value in settings.items() if value is not None}
-    workload.write_text("[[workload]]\n" + "".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items()))
-    command = [options.bench, "--brokers", servers, "--workload", workload, "--format", "json", "--output", report]
-    command += [ON_THE_LAST_CORE]
-    timeout = 300 + settings.get("warm-up", 0) + 20 * settings.get("duration", options.seconds)
+    load = load if "records" in load else {"duration": options.seconds, **load}
+    flags += (f"--durability={durability}",) if durability else ()
     before = cluster.cpu_seconds()
-    run([*command, *(["--durability", durability] if durability else []), *flags], timeout)
-    return {**json.loads(report.read_text()), "cpu_s": cluster.cpu_seconds() - before}
+    report = workloads.measure(options.binaries, cluster.servers(), cluster.folder, load, *flags)
+    return {**report, "cpu_s": cluster.cpu_seconds() - before}
 
 
-def outage(options, cluster, servers, is_controller, is_silent):
+def outage(options: argparse.Namespace, cluster: Cluster, servers: str, is_controller: bool, is_silent: bool) -> float:
     """Milliseconds from a leader's failure until a record sent to its partition afterwards is acknowledged."""
-    command = [options.bench, "--probe", "--brokers", servers, "--partitions", "3", "--duration", "600"]
-    command += [ON_THE_LAST_CORE]
+    command = [options.binaries / "corelog-bench", "--probe", "--brokers", servers, "--partitions", "3"]
+    command += ["--duration", "600", f"--client-cores={workloads.LAST_CORE},"]
     with Process(command, cluster.folder / "probe") as probe:
 
-        def records():
-            said = probe.logged()
-            if probe.poll() is not None:
-                raise Failed(f"the probe has ended: {last_line(said)}")
-            lines = (line.split() for line in said.split("\n")[:-1] if line.startswith("corelog-bench-"))
+        def records() -> list[tuple[str, int, float, float]]:
+            probe.expect_running()
+            lines = (line.split() for line in probe.logged().split("\n")[:-1] if line.startswith("corelog-bench-"))
             return [(topic, int(index), float(sent), float(back)) for topic, index, sent, back in lines]
 
         topic = until("the probe is under way", lambda: records()[100:])[0][0]
         cluster.wait_until_in_sync()
         controller = cluster.controller()
-        leaders = {it.leader: it.index for it in cluster.partitions() if it.topic == topic}
+        leaders = {it.leader: it.number for it in cluster.partitions(topic)}
         victim = next((id for id in leaders if (id == controller) == is_controller), None)
         if not victim:
             raise Failed(f"of {topic}, brokers {list(leaders)} lead, and {controller} is the controller")
         cluster.processes[victim].send_signal(signal.SIGSTOP if is_silent else signal.SIGKILL)
         ended = time.time()
 
-        def first():
+        def first() -> float | None:
             # Include the in-flight record if it was delayed.
             ours = (it for it in records() if it[1] == leaders[victim])
             return next((back for *_, sent, back in ours if sent > ended or back > ended + 0.005), None)
@@ -107,7 +105,7 @@ def outage(options, cluster, servers, is_controller, is_silent):
     return 1000 * (acknowledged - ended)
 
 
-def outages(options, cluster, servers):
+def outages(options: argparse.Namespace, cluster: Cluster, servers: str) -> Iterator[str]:
     few = max(1, options.kills // 3)
     for count, *how in ((options.kills, False, False), (few, True, False), (few, False, True)):
         try:
@@ -116,7 +114,7 @@ def outages(options, cluster, servers):
             yield f"not measured: {why}"
 
 
-def failover(options):
+def failover(options: argparse.Namespace) -> None:
     rows = []
     try:
         if "corelog" in options.only:
@@ -124,36 +122,35 @@ def failover(options):
                 rows.append(["Corelog", *outages(options, cluster, cluster.servers())])
         if "librdkafka" in options.only:
             with corelog(options, 3) as cluster:
-                rows.append(["Corelog with librdkafka", *outages(options, cluster, cluster.kafka_servers())])
+                rows.append(["Corelog with librdkafka", *outages(options, cluster, f"kafka://{cluster.bootstrap()}")])
         if "kafka" in options.only:
             jars, version = install_kafka(options.cache)
-            with running(options, Kafka, 3, jars) as cluster:
-                rows.append([f"Apache Kafka {version}", *outages(options, cluster, cluster.kafka_servers())])
+            with Kafka(options.folder, 3, jars, KAFKA_SETTINGS, is_temporary=True) as kafka:
+                rows.append([f"Apache Kafka {version}", *outages(options, kafka, f"kafka://{kafka.bootstrap()}")])
     finally:
         table(["brokers", "leader killed, ms", "and it was the controller, ms", "leader silent, ms"], rows)
 
 
-def copy(options):
+def copy(options: argparse.Namespace) -> None:
     """One partition gets a second replica, while lone records go to another topic."""
     with corelog(options, 3) as cluster:
-        servers = cluster.servers()
-        read = measure(options, cluster, servers, "written", LOADS["read"])["throughput"]
+        read = measure(options, cluster, "written", LOADS["read"])["throughput"]
         read = next(it["mb_per_s"] for it in read if "beginning" in it["what"])
-        cluster.corelog("topic", "create", "copied", "--partitions", "1", "--replication-factor", "1")
-        filling = {"kind": "produce", "slices": 1, "warm-up": 0, "duration": None, "records": options.copied * 1024}
-        megabytes = measure(options, cluster, servers, None, filling, "--topic", "copied")["verdict"]["sent"] * 1024 / 1e6
+        cluster.corelog.create_topic("copied", 1, 1)
+        filling = {"kind": "produce", "slices": 1, "warm-up": 0, "records": options.copied * 1024}
+        megabytes = measure(options, cluster, None, filling, "--topic", "copied")["verdict"]["sent"] * 1024 / 1e6
 
-        def partition():
-            return next(it for it in cluster.partitions() if it.topic == "copied")
+        def partition() -> Partition:
+            return cluster.partitions("copied")[0]
 
-        def lone(seconds):
+        def lone(seconds: float) -> Any:
             load = {**LOADS["lone"], "duration": seconds, "warm-up": 0.1}
-            return measure(options, cluster, servers, "written", load)["latency"][0]["p99_us"]
+            return measure(options, cluster, "written", load)["latency"][0]["p99_us"]
 
-        def place(*replicas):
+        def place(*replicas: int) -> None:
             cluster.corelog("topic", "reassign", "copied", "--replicas", ",".join(map(str, replicas)), "--yes")
 
-        def wait_for(count):
+        def wait_for(count: int) -> None:
             until("the move is over", lambda: len((it := partition()).in_sync) == len(it.replicas) == count, step=0.02)
 
         leader, rates, before, meanwhile = partition().leader, [], [], []
@@ -173,20 +170,20 @@ def copy(options):
     table(head, [[f"{read:,.0f}", spread(rates), spread(before), spread(meanwhile)]])
 
 
-def sent_bytes(cluster):
+def sent_bytes(cluster: Corelog) -> int:
     """What the brokers' connections have carried, as ss(8) counts it."""
-    ports = " or ".join(f"sport = :{port} or dport = :{port}" for port in cluster.own.values())
-    told = subprocess.run(["ss", "-Htni", ports], capture_output=True, text=True, check=True).stdout
+    ports = " or ".join(f"sport = :{port} or dport = :{port}" for _, port in map(host_and_port, cluster.native.values()))
+    told = run(["ss", "-Htni", ports], START)
     return sum(int(word.split(":")[1]) for word in told.split() if word.startswith("bytes_sent:"))
 
 
-def many(options):
+def many(options: argparse.Namespace) -> None:
     with corelog(options, 3) as cluster:
         cluster.corelog("topic", "create", "many", "--partitions", str(options.partitions))
         cluster.wait_until_in_sync()
         # Wait until the new directories are fsynced and replication is idle.
         time.sleep(IDLE_SECONDS)
-        cpu, sent = cluster.cpu_seconds(), sent_bytes(cluster)
+        cpu, sent = cluster.cpu_seconds(), float(sent_bytes(cluster))
         time.sleep(IDLE_SECONDS)
         each = IDLE_SECONDS * len(cluster.ids)
         cpu, sent = (cluster.cpu_seconds() - cpu) / each, (sent_bytes(cluster) - sent) / each
@@ -196,7 +193,7 @@ def many(options):
         led = sum(it.leader == victim for it in cluster.partitions())
         asking, began = time.monotonic() - began, time.monotonic()
         cluster.kill(victim)
-        moved = lambda: all(it.leader not in (victim, -1) for it in cluster.partitions(controller))  # noqa: E731
+        moved = lambda: all(it.leader not in (victim, -1) for it in cluster.partitions(asked=controller))
         until("the leaders have moved", moved, step=0)
         took = time.monotonic() - began
     head = ["partitions", "idle, % of a core a broker", "KiB/s a broker", "leaders moved", "kill to metadata, ms"]
@@ -204,35 +201,23 @@ def many(options):
     table(head, [[f"{options.partitions:,} × 3", *cells]])
 
 
-def parse_arguments():
-    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def main() -> None:
+    arguments = command_line(__doc__)
     arguments.add_argument("--only", action="append", choices=PARTS, help="may be repeated")
     arguments.add_argument("--rounds", type=int, default=5)
     arguments.add_argument("--seconds", type=float, default=3, help="of each load")
     arguments.add_argument("--kills", type=int, default=10, help="of leaders; a third as many of the two other kinds")
     arguments.add_argument("--copied", type=int, default=1024, help="MiB of the partition that is copied")
     arguments.add_argument("--partitions", type=int, default=10_000, help="of the part `many`")
-    arguments.add_argument("--folder", type=Path, help="for the brokers' data")
-    arguments.add_argument("--cache", type=Path, default=Path.home() / ".cache/corelog-peers")
-    arguments.add_argument("--binaries", type=Path, default=ROOT / "target/release")
+    arguments.add_argument("--folder", type=absolute, help="for the brokers' data")
+    arguments.add_argument("--cache", type=absolute, default=CACHE)
     options = arguments.parse_args()
-    options.only, options.binaries = options.only or PARTS, options.binaries.resolve()
-    options.folder, options.cache = options.folder and options.folder.resolve(), options.cache.resolve()
-    options.bench = options.binaries / "corelog-bench"
-    return options
-
-
-def main():
-    end_by_signals()
-    options = parse_arguments()
-    try:
-        failover(options)
-        for name, part in (("copy", copy), ("many", many)):
-            if name in options.only:
-                part(options)
-    except Failed as why:
-        sys.exit(str(why))
+    options.only = options.only or PARTS
+    failover(options)
+    for name, part in (("copy", copy), ("many", many)):
+        if name in options.only:
+            part(options)
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main)

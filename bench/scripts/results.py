@@ -23,7 +23,6 @@ Every run is stored as soon as it ends, and --resume goes on after the last one.
 
 import argparse
 import json
-import resource
 import sys
 import tempfile
 import time
@@ -34,9 +33,10 @@ from pathlib import Path
 
 from figures import disks, machine, page
 from figures.sections import SECTIONS, Rig, Skipped
-from launcher import START, Failed, end_by_signals, run
-from peers import ROOT
-from samples import Json
+from launcher import START, Failed, run, run_main
+from peers import CACHE
+from rig import ROOT, Json
+from rig.script import absolute, allow_all_open_files, command_line
 
 FIGURES = "figures.json"
 LOOP_BYTES = 32 << 30
@@ -44,7 +44,6 @@ RATES = [2000, 10_000, 30_000, 50_000]
 
 
 def main() -> None:
-    end_by_signals()
     options = parse_arguments()
     try:
         figures = stored(options.output) if options.redraw else measure(options)
@@ -79,9 +78,8 @@ def starting_point(options: argparse.Namespace, folder: Path) -> Json:
 
 
 def measure(options: argparse.Namespace) -> Json:
-    # For the connections of many-clients. The brokers and corelog-bench inherit it.
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    # For the connections of many-clients.
+    allow_all_open_files()
     with tempfile.TemporaryDirectory(prefix="corelog-results-", dir=options.folder) as name, ExitStack() as mounts:
         folder = Path(name).resolve()
         if options.loop:
@@ -143,7 +141,7 @@ def positive(text: str) -> int:
 
 
 def parse_arguments() -> argparse.Namespace:
-    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    arguments = command_line(__doc__)
     add = arguments.add_argument
     add("--only", action="append", choices=SECTIONS, help="keeps the other stored sections; may be repeated")
     add("--resume", action="store_true", help="keep the stored runs, and measure only the missing ones")
@@ -157,13 +155,11 @@ def parse_arguments() -> argparse.Namespace:
     add("--folder", type=Path, default=tempfile.gettempdir(), help="on the disk to be measured; default: %(default)s")
     add("--loop", choices=disks.MKFS, help="measure on a new file system with a journal, in a file in --folder")
     add("--output", type=Path, default=ROOT / "bench/results", help=f"for {FIGURES} and charts; the page goes beside it")
-    add("--cache", type=Path, default=Path.home() / ".cache/corelog-peers", help="where Kafka and Redis are installed")
-    add("--binaries", type=Path, default=ROOT / "target/release")
+    add("--cache", type=absolute, default=CACHE, help="where Kafka and Redis are installed")
     options = arguments.parse_args()
     options.rate = sorted(set(options.rate or RATES))
-    options.binaries, options.cache = options.binaries.resolve(), options.cache.resolve()
     return options
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main)

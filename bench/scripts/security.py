@@ -20,24 +20,24 @@ import argparse
 import json
 import os
 import re
-import resource
 import statistics
 import struct
-import sys
 import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
-from http.client import HTTPConnection
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
 import replicated
-from clusters import Corelog, ask
-from launcher import START, Failed, Process, end_by_signals, run, until
+import workloads
+from launcher import START, Failed, Process, run, run_main, until
 from markdown_tables import spread
-from peers import ROOT
+from rig import ROOT
+from rig.cluster import Corelog
+from rig.script import absolute, allow_all_open_files, command_line
+from rig.wire import ask, string
 
 Figures = dict[str, float]
 
@@ -51,48 +51,25 @@ def brokers(
     options: argparse.Namespace, *settings: str, size: int = 1, is_secure: bool = False, program: Path | None = None
 ) -> Iterator[Corelog]:
     """Secure brokers set the variable by which corelog and corelog-bench log in."""
-    settings += ("log.segment.delete.step.bytes=2GiB",)
     if is_secure:
         lines = re.findall(r'^(\S+) = "(.*)"$', (options.keys / "broker.toml").read_text(), re.MULTILINE)
         settings += tuple(f"{name}={value}" for name, value in lines)
         os.environ[CLIENT_CONFIG] = str(options.keys / "client.properties")
     try:
-        with (
-            tempfile.TemporaryDirectory(prefix="data-", dir=options.folder) as folder,
-            Corelog(folder, size, options.binaries, settings) as cluster,
-        ):
-            if program:
-                cluster.programs = dict.fromkeys(cluster.ids, program)
-            cluster.start(*cluster.ids)
+        with replicated.corelog(options, size, *settings, program=program) as cluster:
             yield cluster
     finally:
         os.environ.pop(CLIENT_CONFIG, None)
 
 
-def client_core() -> int:
-    """A single broker has the first core."""
-    return max(os.sched_getaffinity(0))
-
-
 def produce(options: argparse.Namespace, cluster: Corelog, batch_size: str) -> Figures:
     load = {**replicated.LOADS["large"], "batch-size": batch_size}
-    report = replicated.measure(options, cluster, cluster.servers(), "written", load)
+    report = replicated.measure(options, cluster, "written", load)
     gigabytes = report["verdict"]["sent"] * RECORD_BYTES / 1e9
     return {
         f"produce, {batch_size} batches, MB/s": report["throughput"][0]["mb_per_s"],
         "CPU to write and read back, s/GB": report["cpu_s"] / gigabytes,
     }
-
-
-def counter(cluster: Corelog, name: str) -> float:
-    """The sum over all brokers and shards."""
-    total = 0.0
-    for port in cluster.http.values():
-        with closing(HTTPConnection("127.0.0.1", port, timeout=START)) as connection:
-            connection.request("GET", "/metrics")
-            lines = connection.getresponse().read().decode().splitlines()
-        total += sum(float(line.split()[-1]) for line in lines if line.startswith(name))
-    return total
 
 
 def unused(options: argparse.Namespace, is_on: bool) -> Figures:
@@ -129,16 +106,12 @@ def replicas(options: argparse.Namespace, is_on: bool) -> Figures:
     settings = "kafka.security.protocols=PLAINTEXT", "super.users=User:ANONYMOUS"
     with brokers(options, *settings, size=3, is_secure=is_on) as cluster:
         figures = produce(options, cluster, "1MiB")
-        adopted, copied = (counter(cluster, f"corelog_berths_{how}_total") for how in ("adopted", "copied"))
+        adopted, copied = (cluster.total(f"berths_{how}_total") for how in ("adopted", "copied"))
         figures["large appends without a copy, %"] = 100 * adopted / max(1, adopted + copied)
         # Single outages fall into two groups, 100 ms apart.
         outages = [replicated.outage(options, cluster, cluster.servers(), False, False) for _ in range(8)]
         figures["leader killed, mean of 8, ms"] = statistics.mean(outages)
         return figures
-
-
-def string(text: str) -> bytes:
-    return struct.pack(">h", len(text)) + text.encode()
 
 
 def read_acl(number: int) -> bytes:
@@ -179,8 +152,8 @@ def storm(options: argparse.Namespace, is_on: bool) -> Figures:
 
     def connect_all(cluster: Corelog) -> int:
         """Returns the failed attempts. The clients yield their core to the producer, and stay connected."""
-        command = ["chrt", "--idle", "0", "taskset", "-c", str(client_core()), program, f"-secure={is_on}"]
-        command += [f"-address=127.0.0.1:{cluster.kafka[1]}", f"-clients={options.clients}"]
+        command = ["chrt", "--idle", "0", "taskset", "-c", workloads.LAST_CORE, program, f"-secure={is_on}"]
+        command += [f"-address={cluster.kafka[1]}", f"-clients={options.clients}"]
         process = cluster.enter_context(Process(command, cluster.folder / "storm", env=os.environ | environment))
         # Where the kernel schedules by session, a priority counts only within one.
         with suppress(FileNotFoundError):
@@ -192,7 +165,7 @@ def storm(options: argparse.Namespace, is_on: bool) -> Figures:
         return 1e6 * statistics.quantiles(waits, n=100, method="inclusive")[-1]
 
     with brokers(options, is_secure=is_on) as cluster:
-        probe = [options.bench, "--probe", "-b", cluster.servers(), f"--client-cores={client_core()},"]
+        probe = [options.bench, "--probe", "-b", cluster.servers(), f"--client-cores={workloads.LAST_CORE},"]
         with Process([*probe, "--duration=600"], cluster.folder / "probe") as producer:
             until("the producer is under way", lambda: producer.logged().count("\n") > 2000)
             began = time.time()
@@ -231,39 +204,32 @@ def compare(options: argparse.Namespace, part: str) -> None:
 
 
 def parse_arguments() -> argparse.Namespace:
-    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    arguments.add_argument("--before", type=Path, help="a broker of an earlier version")
+    arguments = command_line(__doc__)
+    arguments.add_argument("--before", type=absolute, help="a broker of an earlier version")
     arguments.add_argument("--only", action="append", choices=PARTS, help="may be repeated")
     arguments.add_argument("--rounds", type=int, default=5)
     arguments.add_argument("--seconds", type=int, default=3, help="of each load, at least 3")
     arguments.add_argument("--clients", type=int, default=5000)
     arguments.add_argument("--folder", type=Path, default=Path(), help="for the brokers' data")
-    arguments.add_argument("--binaries", type=Path, default=ROOT / "target/release")
     options = arguments.parse_args()
     options.only = options.only or [part for part in PARTS if part != "unused" or options.before]
     if "unused" in options.only and not options.before:
         arguments.error("the part `unused` needs --before")
-    options.binaries, options.before = options.binaries.resolve(), options.before and options.before.resolve()
     options.bench = options.binaries / "corelog-bench"
     return options
 
 
 def main() -> None:
-    end_by_signals()
     options = parse_arguments()
     os.environ.pop(CLIENT_CONFIG, None)
-    _, open_files = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (open_files, open_files))
+    allow_all_open_files()
     with tempfile.TemporaryDirectory() as keys:
         options.keys = Path(keys)
-        try:
-            run([options.binaries / "corelog", "cert", "create", keys], START)
-            print("| part | figure | without | with | ratio |\n|---|---|---|---|---|")
-            for part in options.only:
-                compare(options, part)
-        except (Failed, OSError) as why:
-            sys.exit(str(why))
+        run([options.binaries / "corelog", "cert", "create", keys], START)
+        print("| part | figure | without | with | ratio |\n|---|---|---|---|---|")
+        for part in options.only:
+            compare(options, part)
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main, OSError)

@@ -1,5 +1,4 @@
 #!/usr/bin/env python3
-# mypy: allow-untyped-calls
 """A cluster looks after itself, while Java's client runs transactions on ordinary and compacted topics.
 
 A fourth broker joins and must get its share. The controller dies for good, and others must get its replicas and its
@@ -8,26 +7,20 @@ end the topics must hold what was acknowledged, and `corelog log verify` must be
 """
 
 import argparse
-import itertools
-import json
 import os
 import random
-import shutil
 import struct
-import sys
-import tempfile
-import time
-import urllib.request
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
-from clusters import ANSWER, Corelog, Partition
-from half_dead import Copiers
-from launcher import START, Failed, end_by_signals, free_ports, run, until
-from peers import ROOT
+from java_load import JavaLoad, step
+from launcher import Failed, run_main
+from rig.cluster import Corelog
+from rig.script import command_line, kept_on_failure
+from rig.wire import LENGTH_ENDS_AT, Partition
 
 REPLICAS = 3
 SHORT_WAITS = (
@@ -44,57 +37,12 @@ SHARED_MACHINE = ("broker.session.timeout.ms=9000", "balance.disk.high.percent=1
 STEP_S = 180
 # A batch's base offset, length, attributes and record count.
 BATCH_HEADER = struct.Struct(">qi9xH34xi")
-LENGTH_ENDS_AT, CRC_ENDS_AT = 12, 21
+CRC_ENDS_AT = 21
 IS_CONTROL_BATCH = 0x20
 BLOCK_BYTES = 4096
 FIRST_SEGMENT = f"{0:020}.log"
 # Compaction may have read a segment before its bit flips, and then replaces it with an intact one.
 FLIPS_MAX = 5
-
-
-class CompactedLoad(Copiers):
-    program = "CompactedLoad"
-
-
-class GrowingCluster(Corelog):
-    shards = 3
-
-    def __init__(self, folder: Path, binaries: Path, settings: Sequence[str], size: int = REPLICAS) -> None:
-        super().__init__(folder, size, binaries, settings)
-
-    def command(self, broker: int) -> list[str]:
-        cores = itertools.islice(itertools.cycle(sorted(os.sched_getaffinity(0))), broker * self.shards, None)
-        flags = [it for it in super().command(broker) if not str(it).startswith("--cores=")]
-        return [*flags, "--cores=" + "".join(f"{next(cores)}," for _ in range(self.shards))]
-
-    def add_broker(self) -> int:
-        broker = max(self.ids) + 1
-        self.ids.append(broker)
-        self.kafka[broker], self.own[broker], self.http[broker] = free_ports(3)
-        self.programs[broker] = self.binaries / "corelog-broker"
-        self.start(broker)
-        return broker
-
-    def directory(self, broker: int, partition: Partition) -> Path:
-        return Path(self.data_dir(broker), "data", f"{partition.topic}-{partition.index}")
-
-    def voters(self) -> set[int]:
-        members = json.loads(self.corelog("cluster", "describe", "--format", "json"))["quorum"]["members"]
-        return {it["id"] for it in members if it["voter"]}
-
-    def series(self, broker: int, name: str) -> dict[str, float]:
-        """A metric's values by their labels."""
-        with urllib.request.urlopen(f"http://{self.host(broker)}:{self.http[broker]}/metrics", timeout=ANSWER) as response:
-            lines = response.read().decode().splitlines()
-        samples = (it.rsplit(" ", 1) for it in lines if it.startswith((f"corelog_{name} ", f"corelog_{name}{{")))
-        return {labels: float(value) for labels, value in samples}
-
-    def metric(self, name: str) -> dict[int, float]:
-        """By running broker, the sum over all labels."""
-        series = {broker: self.series(broker, name) for broker in self.processes}
-        if missing := [broker for broker, values in series.items() if not values]:
-            raise Failed(f"brokers {missing} have no metric {name}")
-        return {broker: sum(values.values()) for broker, values in series.items()}
 
 
 class Batch(NamedTuple):
@@ -149,17 +97,15 @@ class Flips(ExitStack):
 class Scenario:
     """Each step returns a line about its result."""
 
-    def __init__(self, cluster: GrowingCluster, jars: Path, seed: int) -> None:
+    def __init__(self, cluster: Corelog, jars: Path, seed: int) -> None:
         self.cluster, self.rng = cluster, random.Random(seed)
-        cluster.start(*cluster.ids)
-        self.loads = [Copiers(cluster, jars), CompactedLoad(cluster, jars)]
+        self.loads = [JavaLoad(it, cluster, jars) for it in ("Copiers", "CompactedLoad")]
 
-    def step(self, action: Callable[[], str]) -> None:
-        began = time.monotonic()
+    def with_progress(self, action: Callable[[], str]) -> str:
         result = action()
         for load in self.loads:
             load.wait_for_progress()
-        print(f"{time.strftime('%T')} after {time.monotonic() - began:.0f} s, {result}", flush=True)
+        return result
 
     def wait_until(self, what: str, is_true: Callable[[], bool]) -> None:
         """Fails as soon as a client or a broker has ended."""
@@ -167,11 +113,9 @@ class Scenario:
         def look() -> bool:
             for load in self.loads:
                 load.counts()
-            if ended := [broker for broker, process in self.cluster.processes.items() if process.poll() is not None]:
-                raise Failed(f"brokers {ended} have ended")
             return is_true()
 
-        until(what, look, STEP_S, 0.5)
+        self.cluster.wait_until(what, look, STEP_S)
 
     def is_replicated(self, partitions: list[Partition]) -> bool:
         """Whether all have three replicas in sync on running brokers, and no other running broker keeps one."""
@@ -196,6 +140,10 @@ class Scenario:
             and {it.leader for it in partitions} == set(self.cluster.processes)
         )
 
+    def voters(self) -> set[int]:
+        members = self.cluster.corelog.json("cluster", "describe")["quorum"]["members"]
+        return {it["id"] for it in members if it["voter"]}
+
     def placement(self) -> str:
         partitions = self.cluster.partitions()
         leaders = dict(sorted(Counter(it.leader for it in partitions).items()))
@@ -204,7 +152,7 @@ class Scenario:
     def begin(self) -> str:
         for load in self.loads:
             load.wait_for_progress()
-        self.wait_until("a log is compacted", lambda: any(self.cluster.metric("compactions_total").values()))
+        self.wait_until("a log is compacted", lambda: self.cluster.total("compactions_total") > 0)
         return f"the loads run: {self.placement()}"
 
     def join(self) -> str:
@@ -216,25 +164,25 @@ class Scenario:
         victim = self.cluster.controller()
         self.cluster.kill(victim)
         self.wait_until("all partitions have three replicas", lambda: self.is_replicated(self.cluster.partitions()))
-        self.wait_until("the running brokers vote", lambda: self.cluster.voters() == set(self.cluster.processes))
+        self.wait_until("the running brokers vote", lambda: self.voters() == set(self.cluster.processes))
         return f"controller {victim} is replaced: {self.placement()}"
 
     def flip_bits(self, topic: str, is_compacted: bool) -> str:
         cluster = self.cluster
-        partition = self.rng.choice([it for it in cluster.partitions() if it.topic == topic])
-        name = f"{topic}-{partition.index}"
+        partition = self.rng.choice(cluster.partitions(topic))
+        name = f"{topic}-{partition.number}"
         directories = [cluster.directory(broker, partition) for broker in partition.replicas]
         self.wait_until(f"{name} has a closed segment", lambda: all(map(has_closed_segment, directories)))
         for _ in range(FLIPS_MAX if is_compacted else 1):
-            before = cluster.metric("segments_repaired_total")
+            before = {it: cluster.metric(it, "segments_repaired_total") for it in cluster.processes}
             with Flips((it / FIRST_SEGMENT for it in directories), self.rng) as flips:
                 self.wait_until(f"the corrupt segments of {name} are replaced", flips.are_replaced)
-            self.wait_until("no replica is corrupt", lambda: not any(cluster.metric("corrupt_replicas").values()))
-            if any(cluster.metric("replicas_set_aside_total").values()):
+            self.wait_until("no replica is corrupt", lambda: not cluster.total("corrupt_replicas"))
+            if cluster.total("replicas_set_aside_total"):
                 raise Failed(f"a replica was copied whole, although every batch of {name} was intact somewhere")
             if not is_compacted and not all(path.read_bytes().startswith(it) for path, it in flips.intact.items()):
                 raise Failed(f"a repaired segment of {name} differs from what was written")
-            if all(count > before[broker] for broker, count in cluster.metric("segments_repaired_total").items()):
+            if all(cluster.metric(broker, "segments_repaired_total") > count for broker, count in before.items()):
                 offsets = [it.base_offset for it in flips.batches.values()]
                 return f"{name} is repaired on brokers {partition.replicas}, at offsets {offsets}"
         raise Failed(f"not every replica of {name} has counted a repair")
@@ -245,35 +193,30 @@ class Scenario:
         running = sorted(self.cluster.processes)
         self.cluster.stop(*running)
         for broker in running:
-            run([self.cluster.binaries / "corelog", "log", "verify", self.cluster.data_dir(broker)], START)
+            self.cluster.verify_log(self.cluster.data_dir(broker))
         print(f"`corelog log verify` is clean on brokers {running}")
 
 
 def verify(folder: Path, options: argparse.Namespace) -> None:
-    with GrowingCluster(folder, options.binaries, SHORT_WAITS + SMALL_LOGS + SHARED_MACHINE) as cluster:
+    with Corelog(folder, REPLICAS, options.binaries, SHORT_WAITS + SMALL_LOGS + SHARED_MACHINE, shards=3) as cluster:
         scenario = Scenario(cluster, options.jars, options.seed)
-        scenario.step(scenario.begin)
-        scenario.step(scenario.join)
-        scenario.step(scenario.kill_controller)
-        scenario.step(lambda: scenario.flip_bits("output0", is_compacted=False))
-        scenario.step(lambda: scenario.flip_bits("compacted", is_compacted=True))
+        step(scenario.with_progress, scenario.begin)
+        step(scenario.with_progress, scenario.join)
+        step(scenario.with_progress, scenario.kill_controller)
+        step(scenario.with_progress, lambda: scenario.flip_bits("output0", is_compacted=False))
+        step(scenario.with_progress, lambda: scenario.flip_bits("compacted", is_compacted=True))
         scenario.finish()
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = command_line(__doc__)
     parser.add_argument("jars", type=Path, help="a directory with Kafka 4's client and SLF4J")
-    parser.add_argument("--binaries", type=Path, default=ROOT / "target/release")
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 16), help="chooses the bits that flip")
     options = parser.parse_args()
-    end_by_signals()
-    folder = Path(tempfile.mkdtemp(prefix="corelog-self-care-"))
-    try:
+    print(f"seed {options.seed}", flush=True)
+    with kept_on_failure() as folder:
         verify(folder, options)
-    except Failed as failure:
-        sys.exit(f"FAILED: {failure}\nseed {options.seed}; the logs stay in {folder}")
-    shutil.rmtree(folder)
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main)

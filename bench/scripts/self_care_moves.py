@@ -1,5 +1,4 @@
 #!/usr/bin/env python3
-# mypy: allow-untyped-calls
 """Measures what it costs the clients when the controller fills a fourth broker, and prints tables.
 
 The parts:
@@ -15,25 +14,22 @@ Needs root: every broker runs in a network namespace, behind a router of its own
 import argparse
 import itertools
 import os
-import socket
 import statistics
-import struct
 import sys
-import tempfile
-import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
+from threading import Event
 
-from clusters import Answer
-from launcher import START, Failed, end_by_signals, run, until
+from launcher import START, Command, Failed, run, run_main, until
 from markdown_tables import table
-from peers import ROOT
-from self_care import REPLICAS, SHARED_MACHINE, STEP_S, GrowingCluster
+from rig.background import Background
+from rig.cluster import Corelog
+from rig.script import command_line
+from rig.wire import Connection, record_batch
+from self_care import REPLICAS, SHARED_MACHINE, STEP_S
 
-PRODUCE = 0
 SETTINGS = (
     *SHARED_MACHINE, "auto.balance.enable=false", "balance.stable.after.ms=1000", "journal.file.bytes=16MiB",
     "cluster.secret=only-for-this-measurement",
@@ -47,13 +43,13 @@ def call(command: str) -> None:
     run(["sh", "-ec", command], START)
 
 
-class RoutedBrokers(GrowingCluster):
+class RoutedBrokers(Corelog):
     """Packets queue in a router as they do in a network. A queue on the sender would hold its TCP back."""
 
-    shards, ready = 1, "http 10."
+    broker_on_first_core = 0
 
-    def __init__(self, folder: Path, binaries: Path, settings: Sequence[str]) -> None:
-        super().__init__(folder, binaries, [*SETTINGS, *settings])
+    def __init__(self, folder: Path | None, binaries: Path, settings: Sequence[str]) -> None:
+        super().__init__(folder, REPLICAS, binaries, [*SETTINGS, *settings], is_temporary=True)
         self.machines = range(1, REPLICAS + 2)
         for it in self.machines:
             self.callback(call, f"ip link delete up{it}; ip netns delete router{it}; ip netns delete broker{it}")
@@ -73,7 +69,7 @@ class RoutedBrokers(GrowingCluster):
     def host(self, broker: int) -> str:
         return f"10.0.{broker}.2"
 
-    def command(self, broker: int) -> list[str]:
+    def command(self, broker: int) -> Command:
         return ["nsenter", f"--net=/run/netns/broker{broker}", *super().command(broker)]
 
     def limit_links(self, mbit: int) -> None:
@@ -83,8 +79,8 @@ class RoutedBrokers(GrowingCluster):
             call(f"tc -n router{broker} qdisc add dev {device} root tbf {limit}")
 
     def create(self, topic: str, partitions: int) -> None:
-        self.corelog("topic", "create", topic, f"--partitions={partitions}", f"--replication-factor={REPLICAS}")
-        until("all know the topic", lambda: all(topic in {it.topic for it in self.partitions(id)} for id in self.ids))
+        self.corelog.create_topic(topic, partitions, REPLICAS)
+        until("all know the topic", lambda: all(self.partitions(topic, asked=it) for it in self.ids))
         self.wait_until_in_sync()
 
     def start_balancing(self, added: int) -> None:
@@ -104,54 +100,23 @@ class RoutedBrokers(GrowingCluster):
 
 @contextmanager
 def running(options: argparse.Namespace, *settings: str) -> Iterator[RoutedBrokers]:
-    with (
-        tempfile.TemporaryDirectory(prefix="corelog-moves-", dir=options.folder) as folder,
-        RoutedBrokers(Path(folder), options.binaries, [*settings, *options.set]) as cluster,
-    ):
-        try:
-            cluster.start(*cluster.ids)
-            yield cluster
-            for broker in cluster.ids:
-                for line in cluster.log(broker).read_text().splitlines():
-                    if " is demoted because " in line:
-                        print(f"A demotion has disturbed this run: {line}\n")
-        finally:
-            for broker in [*cluster.processes]:
-                cluster.kill(broker)
-                if options.logs:
-                    (options.logs / cluster.log(broker).name).write_bytes(cluster.log(broker).read_bytes())
-
-
-def varint(number: int) -> bytes:
-    number, encoded = number << 1, b""
-    while number > 127:
-        number, encoded = number >> 7, encoded + bytes([number & 127 | 128])
-    return encoded + bytes([number])
-
-
-def crc32c(data: bytes) -> int:
-    rows, crc = [*range(256)], 0xFFFFFFFF
-    for _ in range(8):
-        rows = [it >> 1 ^ (0x82F63B78 if it & 1 else 0) for it in rows]
-    for byte in data:
-        crc = crc >> 8 ^ rows[(crc ^ byte) & 255]
-    return crc ^ 0xFFFFFFFF
-
-
-def batch(value_bytes: int) -> bytes:
-    """A record batch with one record."""
-    record, now = bytes([0, 0, 0, 1]) + varint(value_bytes) + bytes(value_bytes + 1), int(time.time() * 1000)
-    body = struct.pack(">hiqqqhii", 0, 0, now, now, -1, -1, -1, 1) + varint(len(record)) + record
-    return struct.pack(">qiibI", 0, len(body) + 9, -1, 2, crc32c(body)) + body
+    cluster = RoutedBrokers(options.folder, options.binaries, [*settings, *options.set])
+    if options.logs:
+        cluster.log_folder = options.logs
+    with cluster:
+        yield cluster
+        for process in cluster.processes.values():
+            for line in process.logged().splitlines():
+                if " is demoted because " in line:
+                    print(f"A demotion has disturbed this run: {line}\n")
 
 
 class Producer:
     """Sends one batch at a time at acks=all, to a topic's partitions in turn."""
 
     def __init__(self, cluster: RoutedBrokers, topic: str, value_bytes: int) -> None:
-        self.cluster, self.topic, self.batch = cluster, topic, batch(value_bytes)
-        addresses = {it: (cluster.host(it), cluster.kafka[it]) for it in cluster.ids}
-        self.sockets = {id: cluster.enter_context(socket.create_connection(it, START)) for id, it in addresses.items()}
+        self.cluster, self.topic, self.batch = cluster, topic, record_batch([(None, bytes(value_bytes))])
+        self.connections = {id: cluster.enter_context(Connection(it)) for id, it in cluster.kafka.items()}
         self.leaders = self._look_up()
         self.turns = itertools.cycle(self.leaders)
 
@@ -160,17 +125,12 @@ class Producer:
         until("a record is acknowledged", lambda: self._try(partition), step=0.01)
 
     def _look_up(self) -> dict[int, int]:
-        return {it.index: it.leader for it in self.cluster.partitions() if it.topic == self.topic}
+        return {it.number: it.leader for it in self.cluster.partitions(self.topic)}
 
     def _try(self, partition: int) -> bool:
-        if connection := self.sockets.get(self.leaders[partition]):
-            name = self.topic.encode()
-            request = struct.pack(">hhihhhiih", PRODUCE, 3, 0, -1, -1, -1, 30_000, 1, len(name)) + name
-            request += struct.pack(">iii", 1, partition, len(self.batch)) + self.batch
-            connection.sendall(struct.pack(">i", len(request)) + request)
-            with connection.makefile("rb") as responses:
-                response = Answer(responses.read(*struct.unpack(">i", responses.read(4))))
-            if response.take(f"{18 + len(name)}xh") == (0,):
+        if connection := self.connections.get(self.leaders[partition]):
+            error, _ = connection.produce(self.topic, partition, self.batch)
+            if not error:
                 return True
         self.leaders = self._look_up()
         return False
@@ -180,9 +140,8 @@ class Producer:
 def timing(action: Callable[[], object], interval: float) -> Iterator[list[float]]:
     """Repeats the action, and collects its milliseconds. A slow one counts for each turn that it has held up."""
     times: list[float] = []
-    ended = threading.Event()
 
-    def repeat() -> None:
+    def repeat(ended: Event) -> None:
         while not ended.is_set():
             began = time.monotonic()
             action()
@@ -190,13 +149,8 @@ def timing(action: Callable[[], object], interval: float) -> Iterator[list[float
             times.extend([took * 1000] * max(1, round(took / interval)))
             ended.wait(interval - took)
 
-    with ThreadPoolExecutor(1) as pool:
-        repeating = pool.submit(repeat)
-        try:
-            yield times
-        finally:
-            ended.set()
-        repeating.result()
+    with Background(repeat):
+        yield times
 
 
 def percentiles(times: Sequence[float]) -> list[str]:
@@ -219,10 +173,10 @@ def links(options: argparse.Namespace) -> None:
             time.sleep(USUAL_S)
         with timing(producer.send, 0.01) as beside:
             cluster.start_balancing(added)
-            before = cluster.metric("replication_received_bytes_total")[added]
+            before = cluster.metric(added, "replication_received_bytes_total")
             beside.clear()
             took = cluster.wait_for_moves(added, options.replicas + REPLICAS, options.seconds)
-        rate = (cluster.metric("replication_received_bytes_total")[added] - before) / 1e6 / took
+        rate = (cluster.metric(added, "replication_received_bytes_total") - before) / 1e6 / took
     ratio = statistics.median(beside) / statistics.median(usual)
     rows = [["no copy", *percentiles(usual), "", ""], ["a copy", *percentiles(beside), f"{ratio:.2f}", f"{rate:.1f}"]]
     table(["lone records beside", "median, ms", "p90, ms", "p99, ms", "median against no copy", "copied, MB/s"], rows)
@@ -255,7 +209,7 @@ PARTS = {part.__name__: part for part in (links, partitions)}
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = command_line(__doc__)
     add = parser.add_argument
     add("--only", action="append", choices=PARTS, help="may be repeated")
     add("--seconds", type=float, default=25, help="the longest time for which the moves are measured")
@@ -267,21 +221,15 @@ def main() -> None:
     add("--set", action="append", default=[], help="a setting of all brokers; may be repeated")
     add("--logs", type=Path, help="a folder that gets the brokers' logs")
     add("--folder", type=Path, help="on the disk to be measured; default: the system's temporary folder")
-    add("--binaries", type=Path, default=ROOT / "target/release")
     add("--is-inside", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
     if not options.is_inside:
         os.execvp("unshare", ["unshare", "--net", "--mount", sys.executable, *sys.argv, "--is-inside"])
-    options.binaries = options.binaries.resolve()
-    end_by_signals()
-    try:
-        call("mount -t tmpfs tmpfs /run; ip link set lo up; sysctl -q net.ipv4.ip_forward=1")
-        for name in options.only or PARTS:
-            print(f"## {name}\n", flush=True)
-            PARTS[name](options)
-    except Failed as why:
-        sys.exit(str(why))
+    call("mount -t tmpfs tmpfs /run; ip link set lo up; sysctl -q net.ipv4.ip_forward=1")
+    for name in options.only or PARTS:
+        print(f"## {name}\n", flush=True)
+        PARTS[name](options)
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main)

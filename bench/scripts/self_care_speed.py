@@ -1,5 +1,4 @@
 #!/usr/bin/env python3
-# mypy: allow-untyped-calls
 """Measures what copies and the scrub cost the clients, and how well the controller balances, and prints tables.
 
 The parts:
@@ -15,12 +14,8 @@ about 12 minutes, and three times --copied on the disk.
 
 import argparse
 import itertools
-import json
-import os
 import random
 import statistics
-import sys
-import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
@@ -28,13 +23,16 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import TypeVar
 
-from clusters import Partition
+import workloads
 from figures import machine, sections
-from launcher import START, Failed, Process, end_by_signals, run, until
+from launcher import START, Process, run_main, until
 from markdown_tables import spread, table
-from peers import ROOT
-from samples import Json
-from self_care import REPLICAS, STEP_S, GrowingCluster
+from rig import Json
+from rig.cluster import Corelog
+from rig.metrics import scrape
+from rig.script import command_line
+from rig.wire import Partition
+from self_care import REPLICAS, STEP_S
 
 T = TypeVar("T")
 
@@ -61,22 +59,11 @@ def is_settled(partition: Partition) -> bool:
     return len(partition.in_sync) == len(partition.replicas) == REPLICAS and partition.leader == partition.replicas[0]
 
 
-class Brokers(GrowingCluster):
-    shards = SHARDS
-
-    def bench(self, name: str, load: Json, *flags: str) -> list[str | Path]:
-        """The command that runs a workload of corelog-bench."""
-        settings = {"record-size": f"{RECORD_BYTES}B", **load}
-        file = self.folder / f"{name}.toml"
-        file.write_text("[[workload]]\n" + "".join(f"{key} = {json.dumps(it)}\n" for key, it in settings.items()))
-        files = ["--workload", str(file), "--output", str(file.with_suffix(".json"))]
-        last_core = f"--client-cores={max(os.sched_getaffinity(0))},"
-        return [self.binaries / "corelog-bench", "--brokers", self.servers(), last_core, *files, *flags]
+class Brokers(Corelog):
+    broker_on_first_core = 0
 
     def measure(self, load: Json, *flags: str) -> Json:
-        run(self.bench("load", load, *flags), 10 * START)
-        report: Json = json.loads((self.folder / "load.json").read_text())
-        return report
+        return workloads.measure(self.binaries, self.servers(), self.folder, load, *flags)
 
     def p99_ms(self, durability: str, seconds: float) -> float:
         report = self.measure({**LONE_RECORDS, "durability": durability, "duration": seconds})
@@ -86,9 +73,6 @@ class Brokers(GrowingCluster):
         report = self.measure({**FULL_SPEED, "durability": durability, "duration": seconds})
         return float(report["throughput"][0]["mb_per_s"])
 
-    def create(self, topic: str, partitions: int, replicas: int, *flags: str) -> None:
-        self.corelog("topic", "create", topic, f"--partitions={partitions}", f"--replication-factor={replicas}", *flags)
-
     def fill(self, topic: str, mebibytes: int) -> None:
         records = (mebibytes << 20) // RECORD_BYTES
         self.measure({"kind": "produce", "slices": 1, "warm-up": 0, "records": records}, "--topic", topic)
@@ -96,12 +80,9 @@ class Brokers(GrowingCluster):
     def settle(self) -> None:
         machine.settle(self.folder, START)
 
-    def total(self, metric: str) -> float:
-        return sum(self.metric(metric).values())
-
     def wait_for_records(self, partitions: int) -> None:
         def count() -> int:
-            return sum(map(bool, self.series(1, "partition_log_end_offset").values()))
+            return sum(map(bool, scrape(self.http[1], "partition_log_end_offset").values()))
 
         until(f"{partitions} partitions have records", lambda: count() >= partitions)
 
@@ -118,14 +99,11 @@ class Brokers(GrowingCluster):
 
 @contextmanager
 def running(options: argparse.Namespace, size: int, *settings: str, program: Path | None = None) -> Iterator[Brokers]:
-    with (
-        tempfile.TemporaryDirectory(prefix="corelog-self-care-", dir=options.folder) as folder,
-        Brokers(Path(folder), options.binaries, [PROMPT_DELETION, *settings], size) as cluster,
-    ):
-        if program:
-            cluster.programs = dict.fromkeys(cluster.ids, program)
-        cluster.start(*cluster.ids)
-        machine.prepare_journals(options.binaries, cluster.servers(), cluster.processes.values())
+    settings = PROMPT_DELETION, *settings
+    with Brokers(
+        options.folder, size, options.binaries, settings, shards=SHARDS, program=program, is_temporary=True
+    ) as cluster:
+        machine.prepare_journals(cluster)
         yield cluster
 
 
@@ -136,7 +114,7 @@ class Copies:
 
     def __init__(self, cluster: Brokers, mebibytes: int) -> None:
         self.cluster, self.megabytes = cluster, mebibytes * 2**20 / 1e6
-        cluster.create(self.topic, 1, 1)
+        cluster.corelog.create_topic(self.topic, 1, 1)
         cluster.fill(self.topic, mebibytes)
         self.source = self.partition().leader
         self.targets = itertools.cycle(it for it in cluster.ids if it != self.source)
@@ -144,14 +122,13 @@ class Copies:
         cluster.settle()
 
     def partition(self) -> Partition:
-        partition: Partition = next(it for it in self.cluster.partitions() if it.topic == self.topic)
-        return partition
+        return self.cluster.partitions(self.topic)[0]
 
     def is_complete(self) -> bool:
         return self.target in self.partition().in_sync
 
     def copied_megabytes(self) -> float:
-        series = self.cluster.series(self.target, "partition_log_end_offset")
+        series = scrape(self.cluster.http[self.target], "partition_log_end_offset")
         return sum(it for labels, it in series.items() if f'topic="{self.topic}"' in labels) * RECORD_BYTES / 1e6
 
     def place(self, brokers: Sequence[int], *flags: str) -> None:
@@ -231,7 +208,7 @@ def scrub(options: argparse.Namespace) -> None:
     # Of each round: the load's figure, and the MB/s that the scrub has read beside it.
     runs: dict[tuple[str, str], list[tuple[float, float]]] = {}
     with running(options, 1) as cluster:
-        cluster.create("scrubbed", 4, 1, "--config=segment.bytes=4MiB")
+        cluster.corelog.create_topic("scrubbed", 4, 1, "segment.bytes=4MiB")
         cluster.fill("scrubbed", mebibytes)
         # Latency comes first, since a disk is slow for a while after a load at full speed.
         for figure, load in ("p99", cluster.p99_ms), ("rate", cluster.mb_per_s):
@@ -255,7 +232,7 @@ def scrub(options: argparse.Namespace) -> None:
 
 def partition_sizes(cluster: Brokers, topic: str) -> list[float]:
     """The bytes of their records, smallest first."""
-    series = cluster.series(1, "partition_log_end_offset")
+    series = scrape(cluster.http[1], "partition_log_end_offset")
     return sorted(it * RECORD_BYTES for labels, it in series.items() if f'topic="{topic}"' in labels)
 
 
@@ -267,7 +244,7 @@ def join(options: argparse.Namespace) -> None:
         for topic, (partitions, mebibytes) in topics.items():
             for count in range(partitions // 4, partitions + 1, partitions // 4):
                 if count == partitions // 4:
-                    cluster.create(topic, count, REPLICAS)
+                    cluster.corelog.create_topic(topic, count, REPLICAS)
                 else:
                     cluster.corelog("topic", "add-partitions", topic, f"--count={count}")
                 cluster.fill(topic, count * mebibytes)
@@ -289,7 +266,7 @@ def busiest(cluster: Brokers, metrics: Sequence[str], seconds: float) -> list[fl
     """For each counter, the largest rate of a shard against the mean of all."""
 
     def counters() -> list[list[float]]:
-        return [[it for broker in cluster.ids for it in cluster.series(broker, name).values()] for name in metrics]
+        return [[it for broker in cluster.ids for it in scrape(cluster.http[broker], name).values()] for name in metrics]
 
     before = counters()
     time.sleep(seconds)
@@ -305,10 +282,11 @@ def cores(options: argparse.Namespace) -> None:
         with running(options, REPLICAS, *EAGER_BALANCING, "auto.balance.enable=false") as cluster, ExitStack() as loads:
             for number, rate in enumerate(random.Random(seed).sample(rates, len(rates))):
                 topic = f"topic-{number}"
-                cluster.create(topic, 1, REPLICAS)
+                cluster.corelog.create_topic(topic, 1, REPLICAS)
                 load = {"kind": "commit-latency", "rate": rate, "duration": 2 * STEP_S, "linger-ms": 20}
-                log = cluster.folder / f"{topic}.log"
-                loads.enter_context(Process(cluster.bench(topic, load, "--topic", topic), log))
+                file = cluster.folder / f"{topic}.toml"
+                command = workloads.command(options.binaries, cluster.servers(), file, load, "--topic", topic)
+                loads.enter_context(Process(command, file.with_suffix(".log")))
             cluster.wait_for_records(len(rates))
             unbalanced = busiest(cluster, metrics, AT_REST_S)
             cluster.corelog("config", "set", "--cluster", "auto.balance.enable=true")
@@ -323,7 +301,7 @@ PARTS = {part.__name__: part for part in (copy, idle, scrub, join, cores)}
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = command_line(__doc__)
     add = parser.add_argument
     add("--only", action="append", choices=PARTS, help="may be repeated")
     add("--seconds", type=float, default=30, help="of the copy without a throttle; other loads take a part of that")
@@ -333,17 +311,11 @@ def main() -> None:
     add("--rounds", type=int, default=3, help="of `idle`, `scrub` and `cores`")
     add("--before", type=Path, help="another build's corelog-broker")
     add("--folder", type=Path, help="on the disk to be measured; default: the system's temporary folder")
-    add("--binaries", type=Path, default=ROOT / "target/release")
     options = parser.parse_args()
-    options.binaries = options.binaries.resolve()
-    end_by_signals()
-    try:
-        for name in options.only or PARTS:
-            print(f"## {name}\n", flush=True)
-            PARTS[name](options)
-    except Failed as why:
-        sys.exit(str(why))
+    for name in options.only or PARTS:
+        print(f"## {name}\n", flush=True)
+        PARTS[name](options)
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main)

@@ -4,18 +4,19 @@
 Each load is a new group that processes the backlog of one partition. The first round warms up the JVMs, and is not counted.
 """
 
-import argparse
 import os
 import tempfile
 from pathlib import Path
 
+import peers
 from launcher import START, Command, run, run_main
 from markdown_tables import spread, table
-from peers import CLIENT_CORE, PEERS, ROOT, Broker, corelog, serving
+from peers import CLIENT_CORE, Broker
+from rig.kafka import SHARE_GROUPS_ON_ONE_NODE
+from rig.script import command_line
 
 # A member may get its assignment only with its second heartbeat.
 SETTINGS = "group.share.heartbeat.interval.ms=500", "group.share.min.heartbeat.interval.ms=500", "offsets.topic.num.partitions=1"
-KAFKA_SETTINGS = [f"share.coordinator.state.topic.{it}=1" for it in ("replication.factor", "min.isr", "num.partitions")]
 
 
 def measure(broker: Broker, jars: Path, seconds: float, rounds: int, small_fetches: bool) -> dict[str, list[float]]:
@@ -33,22 +34,18 @@ def measure(broker: Broker, jars: Path, seconds: float, rounds: int, small_fetch
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = command_line(__doc__)
     parser.add_argument("jars", type=Path, help="Kafka's jars, as tools/conformance/run.sh installs them in kafka-4")
-    parser.add_argument("--binaries", type=Path, default=ROOT / "target/release")
     parser.add_argument("--folder", type=Path, default=Path(tempfile.gettempdir()), help="on the disk to be measured")
     parser.add_argument("--seconds", type=float, default=10, help="of each load")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--small-fetches", action="store_true", help="lower fetch.max.bytes to about the size of a poll")
     options = parser.parse_args()
-    program = [options.binaries / "corelog-broker", *(f"--set={it}" for it in SETTINGS)]
-    columns = {}
-    for peer, installed, value in (
-        (corelog(program), program, "kafka://"),
-        (PEERS["kafka"], options.jars, "\n".join([*SETTINGS, *KAFKA_SETTINGS])),
-    ):
-        with serving(peer, installed, value, options.folder) as broker:
-            columns[peer.name] = measure(broker, options.jars, options.seconds, options.rounds, options.small_fetches)
+    arguments, columns = (options.jars, options.seconds, options.rounds, options.small_fetches), {}
+    with peers.corelog(options.binaries, options.folder, *SETTINGS, peers.PROMPT_RETENTION) as cluster:
+        columns["Corelog"] = measure(Broker(cluster.bootstrap(), cluster.processes[1]), *arguments)
+    with peers.kafka(options.jars, options.folder, *SETTINGS, *SHARE_GROUPS_ON_ONE_NODE) as broker:
+        columns["Apache Kafka"] = measure(broker, *arguments)
     rows = [
         [name, *(spread(it[name], "{:,.0f}" if min(values) >= 10 else "{:.2f}") for it in columns.values())]
         for name, values in columns["Corelog"].items()

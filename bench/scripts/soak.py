@@ -1,5 +1,4 @@
 #!/usr/bin/env python3
-# mypy: allow-untyped-calls
 """Runs a light mixed load on three brokers for an hour, beside a build and a bare fsync loop. Needs confluent-kafka.
 
 No acknowledgement may take longer than three times its minute's worst fsync plus 100 ms, unless CPU starvation
@@ -9,10 +8,8 @@ explains the rest. The brokers' memory and descriptors must level off.
 import argparse
 import os
 import re
-import shutil
 import statistics
 import sys
-import tempfile
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack
@@ -20,15 +17,16 @@ from functools import partial
 from itertools import pairwise
 from pathlib import Path
 
-from clusters import Corelog
-from launcher import Failed, Process, end_by_signals, last_line
+from launcher import Failed, Process, run_main
 from mixed_load import Acknowledgement, MixedLoad
-from peers import Broker
+from rig import ROOT
+from rig.background import Background
+from rig.cluster import Corelog
+from rig.script import command_line, kept_on_failure
 from timelines import (
     STARVED,
     CpuWaits,
     FsyncLoop,
-    Loops,
     Span,
     Timeline,
     metrics,
@@ -36,7 +34,6 @@ from timelines import (
     time_of_day,
 )
 
-ROOT = Path(__file__).resolve().parents[2]
 FSYNCS, SLACK_S = 3, 0.1
 MACHINE_SAMPLE_S, METRICS_SAMPLE_S = 0.5, 2
 # A minute is judged this long after its end, when the samples that follow it are taken.
@@ -58,7 +55,7 @@ REBUILD = 'while cargo build --locked --package corelog-broker --target-dir "$0"
 class Soak:
     """Watches a cluster, and judges it minute by minute."""
 
-    def __init__(self, cluster: Corelog, loops: Loops, evidence: Path) -> None:
+    def __init__(self, cluster: Corelog, loops: Background, evidence: Path) -> None:
         self.failures: list[str] = []
         self.starvations = 0
         self._cluster = cluster
@@ -67,8 +64,8 @@ class Soak:
         self._cpu_waits = Timeline(loops, CpuWaits(pids).read, MACHINE_SAMPLE_S, evidence / "cpu-waits.jsonl")
         self._pressure = Timeline(loops, pressure_seconds, MACHINE_SAMPLE_S, evidence / "pressure.jsonl")
         self._metrics = {
-            broker: Timeline(loops, partial(metrics, port), METRICS_SAMPLE_S, evidence / f"metrics-{broker}.jsonl")
-            for broker, port in cluster.http.items()
+            broker: Timeline(loops, partial(metrics, address), METRICS_SAMPLE_S, evidence / f"metrics-{broker}.jsonl")
+            for broker, address in cluster.http.items()
         }
         self._levels: dict[str, list[list[int]]] = {"MiB": [], "descriptors": []}
         self._cpu_times = self._read_cpu_times()
@@ -104,7 +101,7 @@ class Soak:
 
     def _sample_usage(self) -> str:
         processes = self._cluster.processes.values()
-        self._levels["MiB"].append([Broker("", it).memory() >> 20 for it in processes])
+        self._levels["MiB"].append([it.memory() >> 20 for it in processes])
         self._levels["descriptors"].append([len(os.listdir(f"/proc/{it.pid}/fd")) for it in processes])
         levels = ", ".join(f"{'/'.join(map(str, minutes[-1]))} {unit}" for unit, minutes in self._levels.items())
         before, self._cpu_times = self._cpu_times, self._read_cpu_times()
@@ -144,17 +141,6 @@ class Soak:
             print(f"    broker {broker}, in {between:.1f} s:", ", ".join(changes))
 
 
-class LoggedCluster(Corelog):
-    """Its logs outlast its data."""
-
-    def __init__(self, data: str, evidence: Path, binaries: Path, settings: Sequence[str]) -> None:
-        super().__init__(data, 3, binaries, settings)
-        self._evidence = evidence
-
-    def log(self, id: int) -> Path:
-        return self._evidence / f"broker-{id}.log"
-
-
 def overlapping(acknowledgements: Sequence[Acknowledgement]) -> list[list[Acknowledgement]]:
     """Groups those that were awaited at the same time."""
     groups: list[list[Acknowledgement]] = []
@@ -175,21 +161,21 @@ def watch(until: float, load: MixedLoad, processes: Sequence[Process]) -> None:
     while (left := until - time.monotonic()) > 0:
         time.sleep(min(left, 1))
         for process in processes:
-            if process.poll() is not None:
-                raise Failed(f"{process.name} has ended: {last_line(process.logged())}")
+            process.expect_running()
         load.raise_errors()
 
 
 def run(options: argparse.Namespace, evidence: Path) -> None:
     with ExitStack() as stack:
-        data = stack.enter_context(tempfile.TemporaryDirectory(prefix="corelog-soak-data-"))
-        cluster = stack.enter_context(LoggedCluster(data, evidence, options.binaries, options.set))
-        cluster.start(*cluster.ids)
+        cluster = Corelog(None, 3, options.binaries, options.set)
+        cluster.log_folder = evidence
+        stack.enter_context(cluster)
         processes = list(cluster.processes.values())
         if not options.no_build:
-            build = Process(["sh", "-c", REBUILD, f"{data}/target"], evidence / "build.log", name="the build", cwd=ROOT)
+            rebuild = "sh", "-c", REBUILD, f"{cluster.folder}/target"
+            build = Process(rebuild, evidence / "build.log", name="the build", cwd=ROOT)
             processes.append(stack.enter_context(build))
-        producers, readers = Loops(), Loops()
+        producers, readers = Background(), Background()
         stack.callback(readers.stop)
         stack.callback(producers.stop)
         soak, load = Soak(cluster, readers, evidence), MixedLoad(cluster, producers, readers)
@@ -219,9 +205,8 @@ def run(options: argparse.Namespace, evidence: Path) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = command_line(__doc__)
     add = parser.add_argument
-    add("--binaries", type=Path, default=ROOT / "target/release")
     add("--minutes", type=int, default=60)
     add("--no-build", action="store_true", help="start no build, because another one runs on this machine")
     add("--set", action="append", default=[], metavar="NAME=VALUE", help="a setting of the brokers; may be repeated")
@@ -229,17 +214,11 @@ def main() -> None:
     options = parser.parse_args()
     if options.minutes < 1:
         parser.error("--minutes must be at least 1")
-    end_by_signals()
-    evidence = Path(tempfile.mkdtemp(prefix="corelog-soak-"))
-    print(f"Logs and samples go to {evidence}.", flush=True)
-    try:
+    with kept_on_failure(keep=options.keep) as evidence:
+        print(f"Logs and samples go to {evidence}.", flush=True)
         run(options, evidence)
-    except Failed as failure:
-        sys.exit(f"FAILED: {failure}\nLogs and samples are in {evidence}.")
-    if not options.keep:
-        shutil.rmtree(evidence)
     print("passed")
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main)

@@ -1,5 +1,4 @@
 #!/usr/bin/env python3
-# mypy: allow-untyped-calls
 """Stalls a broker's file system under load. The broker must go on answering, and then survive SIGKILL without a loss.
 
 Needs root, FUSE, loop devices and confluent-kafka. CORELOG_IO_ENGINE=epoll tests the other engine.
@@ -7,9 +6,9 @@ Needs root, FUSE, loop devices and confluent-kafka. CORELOG_IO_ENGINE=epoll test
 
 import time
 
-from clusters import ask
 from faulty_machines import call
 from launcher import Failed, Process
+from rig.wire import ask
 from volumes import SYNC, WRITTEN, Machines, Scenario, run_scenarios
 
 API_VERSIONS = 18
@@ -22,7 +21,7 @@ def expect_answers(machines: Machines, seconds: float) -> None:
     end = time.monotonic() + seconds
     while (began := time.monotonic()) < end:
         try:
-            ask(machines.kafka[1], API_VERSIONS, 0, b"", machines.host(1))
+            ask(machines.kafka[1], API_VERSIONS, 0, b"")
         except OSError as error:
             raise Failed(f"ApiVersions has no answer: {error}") from error
         if (took := time.monotonic() - began) > ANSWER_S:

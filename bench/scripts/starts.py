@@ -10,15 +10,14 @@ started, stopped and started. A start ends when the broker says where it listens
 for each number of partitions: medians, in seconds. Needs Python alone.
 """
 
-import argparse
 import statistics
-import subprocess
-import sys
 import tempfile
 import time
 from pathlib import Path
 
-from launcher import StandaloneBroker, run_main
+from launcher import Command, StandaloneBroker, run_main
+from rig.cli import Cli
+from rig.script import command_line
 
 STEPS = ["create", "start after kill -9", "stop", "start after a stop", "idle stop"]
 # Average records per partition. They are keyed, so that almost every partition gets some.
@@ -27,12 +26,12 @@ RECORDS = 10
 TIMEOUT_SECONDS = 3600
 
 
-def start(binaries, folder):
-    command = [binaries / "corelog-broker", "--data-dir", folder / "data"]
+def start(binaries: Path, folder: Path) -> StandaloneBroker:
+    command: Command = [binaries / "corelog-broker", "--data-dir", folder / "data"]
     return StandaloneBroker(command, folder / "log", timeout=TIMEOUT_SECONDS)
 
 
-def stop(broker):
+def stop(broker: StandaloneBroker) -> float:
     begun = time.monotonic()
     broker.terminate()
     # A wait with a timeout polls, which would add to the time.
@@ -40,26 +39,21 @@ def stop(broker):
     return time.monotonic() - begun
 
 
-def create(binaries, broker, partitions):
-    begun = time.monotonic()
-    command = [binaries / "corelog", "--brokers", broker.addresses["native"], "topic", "create", "many"]
-    command += ["--partitions", str(partitions), "--if-not-exists"]
+def create(binaries: Path, broker: StandaloneBroker, partitions: int) -> float:
+    begun, corelog = time.monotonic(), Cli(binaries / "corelog", broker.addresses["native"])
     # The command may time out. A retry waits for the same topic creation.
-    while subprocess.run(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL).returncode:
-        if broker.poll() is not None:
-            sys.exit("the broker ended")
+    while corelog.attempt("topic", "create", "many", f"--partitions={partitions}", "--if-not-exists").returncode:
+        broker.expect_running()
     return time.monotonic() - begun
 
 
-def fill(binaries, broker, partitions):
+def fill(binaries: Path, broker: StandaloneBroker, partitions: int) -> None:
     lines = "".join(f"key {number}:some value, {number}\n" for number in range(RECORDS * partitions))
-    command = [binaries / "corelog", "--brokers", broker.addresses["native"], "produce", "many", "--quiet"]
-    filled = subprocess.run([*command, "--key-separator", ":"], input=lines, text=True, capture_output=True)
-    if filled.returncode:
-        sys.exit(filled.stderr)
+    corelog = Cli(binaries / "corelog", broker.addresses["native"])
+    corelog("produce", "many", "--quiet", "--key-separator", ":", stdin=lines, timeout=TIMEOUT_SECONDS)
 
 
-def measure(binaries, folder, partitions):
+def measure(binaries: Path, folder: Path, partitions: int) -> list[float]:
     with start(binaries, folder) as broker:
         took = [create(binaries, broker, partitions)]
         fill(binaries, broker, partitions)
@@ -72,10 +66,8 @@ def measure(binaries, folder, partitions):
     return took
 
 
-def main():
-    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    target = Path(__file__).resolve().parents[2] / "target/release"
-    arguments.add_argument("--binaries", type=Path, default=target)
+def main() -> None:
+    arguments = command_line(__doc__)
     arguments.add_argument("--folder", type=Path)
     arguments.add_argument("--partitions", default="100,1000,10000")
     arguments.add_argument("--rounds", type=int, default=1)

@@ -1,5 +1,4 @@
 #!/usr/bin/env python3
-# mypy: allow-untyped-calls
 """A tiered topic outgrows its disks while brokers are killed, and the bucket alone brings it back.
 
 Java's client commits and aborts transactions on three brokers of three shards, until each partition is ten times its
@@ -9,20 +8,18 @@ size on the disks. Its consumer must read each committed record once, and no abo
 """
 
 import argparse
-import json
 import os
 import shutil
 import sys
-import tempfile
-import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from half_dead import Copiers
-from launcher import Failed, end_by_signals, until
-from peers import ROOT
-from self_care import SHARED_MACHINE, SMALL_LOGS, STEP_S, GrowingCluster
+from java_load import JavaLoad, step
+from launcher import Failed, run_main, until
+from rig import ROOT
+from rig.cluster import Corelog
+from rig.script import command_line, kept_on_failure
+from self_care import SHARED_MACHINE, SMALL_LOGS, STEP_S
 
 sys.path.append(str(ROOT / "broker/tests"))
 import s3_server
@@ -35,13 +32,7 @@ GROWTH = 10
 SHORT_WAITS = ("log.retention.check.interval.ms=1000", "remote.copy.max.lag.ms=3000")
 
 
-class TieredLoad(Copiers):
-    """Counts KiB in each partition, not rounds."""
-
-    program = "TieredLoad"
-
-
-class TieredCluster(GrowingCluster):
+class TieredCluster(Corelog):
     def __init__(self, folder: Path, binaries: Path, server: s3_server.Server) -> None:
         options = [
             f"endpoint={server.endpoint}", "allow_http=true", f"region={s3_server.REGION}",
@@ -49,20 +40,19 @@ class TieredCluster(GrowingCluster):
         ]
         self.store_url, self.store_config = f"s3://{server.bucket}/clusters", folder / "store.properties"
         store = (f"remote.log.storage.url={self.store_url}", f"remote.log.storage.options={','.join(options)}")
-        super().__init__(folder, binaries, store + SHORT_WAITS + SMALL_LOGS + SHARED_MACHINE)
-        folder.mkdir()
+        super().__init__(folder, 3, binaries, store + SHORT_WAITS + SMALL_LOGS + SHARED_MACHINE, shards=3)
         self.store_config.write_text("\n".join(options))
 
     def remote(self, *arguments: str) -> Any:
-        return json.loads(self.corelog("remote", *arguments, "--store-config", self.store_config, "--format", "json"))
+        return self.corelog.json("remote", *arguments, "--store-config", self.store_config)
 
     def is_uploaded(self) -> bool:
-        (topic,) = json.loads(self.corelog("topic", "describe", TOPIC, "--format", "json"))
+        (topic,) = self.corelog.json("topic", "describe", TOPIC)
         return all(it.get("tiers", {}).get("remote_end_offset") == it["log_end_offset"] for it in topic["partitions"])
 
     def segments(self) -> list[list[Path]]:
         """The files of each replica of the topic, oldest first."""
-        partitions = [it for it in self.partitions() if it.topic == TOPIC]
+        partitions = self.partitions(TOPIC)
         return [sorted(self.directory(broker, it).glob("*.log")) for it in partitions for broker in it.replicas]
 
     def has_dropped_first_segments(self) -> bool:
@@ -79,27 +69,15 @@ class Scenario:
 
     def __init__(self, cluster: TieredCluster, jars: Path, records: Path) -> None:
         self.cluster = cluster
-        cluster.start(*cluster.ids)
-        cluster.corelog(
-            "topic", "create", TOPIC, f"--partitions={PARTITIONS}", "--replication-factor=3",
-            "--config=remote.storage.enable=true", f"--config=local.retention.bytes={LOCAL_RETENTION_BYTES}",
-        )
+        tiering = "remote.storage.enable=true", f"local.retention.bytes={LOCAL_RETENTION_BYTES}"
+        cluster.corelog.create_topic(TOPIC, PARTITIONS, 3, *tiering)
         cluster.wait_until_in_sync()
-        self.load = TieredLoad(cluster, jars, "fill", TOPIC, str(records))
-
-    def wait_until(self, what: str, is_true: Callable[[], bool]) -> None:
-        """Fails as soon as a broker has ended."""
-
-        def look() -> bool:
-            if ended := [broker for broker, process in self.cluster.processes.items() if process.poll() is not None]:
-                raise Failed(f"brokers {ended} have ended")
-            return is_true()
-
-        until(what, look, STEP_S, 0.5)
+        # It counts KiB in each partition, not rounds.
+        self.load = JavaLoad("TieredLoad", cluster, jars, "fill", TOPIC, str(records))
 
     def begin(self) -> str:
         self.load.wait_for_progress()
-        self.wait_until("every replica has dropped its first segment", self.cluster.has_dropped_first_segments)
+        self.cluster.wait_until("every replica has dropped its first segment", self.cluster.has_dropped_first_segments)
         return "the first records are in the store alone"
 
     def kill(self, broker: int) -> str:
@@ -122,8 +100,8 @@ class Scenario:
             plan = self.cluster.remote("restore", self.url(), "--topic", TOPIC, "--as", "rehearsal", "--dry-run")
             return [it["committed"] for it in plan["groups"]] == [PARTITIONS]
 
-        self.wait_until("all records are uploaded", self.cluster.is_uploaded)
-        self.wait_until("the group's offsets are uploaded", has_group)
+        self.cluster.wait_until("all records are uploaded", self.cluster.is_uploaded)
+        self.cluster.wait_until("the group's offsets are uploaded", has_group)
         (log,) = self.cluster.remote("verify")["logs"]
         return f"`corelog remote verify` is clean on {log['objects']} objects"
 
@@ -132,29 +110,21 @@ class Scenario:
         return str(url)
 
     def wipe(self) -> str:
-        for broker in self.cluster.ids:
-            self.cluster.kill(broker)
+        self.cluster.kill(*self.cluster.ids)
         for broker in self.cluster.ids:
             shutil.rmtree(self.cluster.data_dir(broker))
         return "all brokers are killed, and their disks wiped"
 
 
 def restore(cluster: TieredCluster, url: str) -> str:
-    cluster.start(*cluster.ids)
     topics = cluster.remote("restore", url, "--all")["topics"]
     if [(it["name"], it["outcome"], it["warnings"]) for it in topics] != [(TOPIC, "restored", [])]:
         raise Failed(f"the restore reports {topics}")
-    (topic,) = json.loads(cluster.corelog("topic", "describe", TOPIC, "--format", "json"))
+    (topic,) = cluster.corelog.json("topic", "describe", TOPIC)
     settings = {it["name"]: it["value"] for it in topic["configs"]}
     if settings.get("local.retention.bytes") != str(LOCAL_RETENTION_BYTES):
         raise Failed(f"the restored topic has the settings {settings}")
     return f"a new cluster has restored {topics[0]['objects']} objects"
-
-
-def step(action: Callable[..., str], *arguments: object) -> None:
-    began = time.monotonic()
-    result = action(*arguments)
-    print(f"{time.strftime('%T')} after {time.monotonic() - began:.0f} s, {result}", flush=True)
 
 
 def verify(folder: Path, options: argparse.Namespace, server: s3_server.Server) -> None:
@@ -171,30 +141,23 @@ def verify(folder: Path, options: argparse.Namespace, server: s3_server.Server) 
         step(scenario.wipe)
     with TieredCluster(folder / "new", options.binaries, server) as cluster:
         step(restore, cluster, url)
-        step(TieredLoad(cluster, options.jars, "restored", TOPIC, str(records)).finish)
+        step(JavaLoad("TieredLoad", cluster, options.jars, "restored", TOPIC, str(records)).finish)
         cluster.stop(*cluster.ids)
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = command_line(__doc__)
     parser.add_argument("jars", type=Path, help="a directory with Kafka 4's client and SLF4J")
-    parser.add_argument("--binaries", type=Path, default=ROOT / "target/release")
     options = parser.parse_args()
     if s3_server.find_weed() is None:
         parser.error("there is no S3 server: export CORELOG_TEST_WEED=$(.ci/seaweedfs)")
-    end_by_signals()
     # The brokers and the command line must reach this server alone, and only with its keys.
     for name in list(os.environ):
         if name.upper().startswith("AWS_") or name.upper().endswith("_PROXY"):
             del os.environ[name]
-    folder = Path(tempfile.mkdtemp(prefix="corelog-tiered-"))
-    try:
-        with s3_server.running(folder) as server:
-            verify(folder, options, server)
-    except Failed as failure:
-        sys.exit(f"FAILED: {failure}\nthe logs stay in {folder}")
-    shutil.rmtree(folder)
+    with kept_on_failure() as folder, s3_server.running(folder) as server:
+        verify(folder, options, server)
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main)

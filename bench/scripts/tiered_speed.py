@@ -1,5 +1,4 @@
 #!/usr/bin/env python3
-# mypy: allow-untyped-calls
 """Measures tiered storage against its aims, with a store 30 ms away, and prints tables.
 
 The rows:
@@ -56,9 +55,11 @@ from figures.tiered_brokers import (
     running,
     wait_for_upload,
 )
-from launcher import START, Failed, Process, end_by_signals, until
+from launcher import START, Failed, Process, run_main, until
 from markdown_tables import spread, table
-from peers import ROOT, install_kafka
+from peers import CACHE, install_kafka
+from rig import ROOT
+from rig.script import command_line
 from self_care import REPLICAS, STEP_S
 from self_care_speed import (
     LONE_RECORDS,
@@ -236,7 +237,7 @@ def java_reader(options: argparse.Namespace) -> Iterator[Callable[[Topic, int], 
     with Process(command, name="Java's consumer", stdin=PIPE, stdout=PIPE) as java:
 
         def read(topic: Topic, end: int) -> tuple[float, float]:
-            java.write_line(f"127.0.0.1:{topic.port} {topic.name} {end} {options.seconds}")
+            java.write_line(f"{topic.address} {topic.name} {end} {options.seconds}")
             words = java.read_line(START + options.seconds).split()
             return int(words[0]) * len(batch_of(BATCH_RECORDS)) / BATCH_RECORDS, float(words[1])
 
@@ -370,8 +371,7 @@ def start(cluster: TieredBrokers) -> float:
 
 def failover(cluster: TieredBrokers) -> float:
     """From the kill of a leader that is not the controller until its successor has acknowledged a record."""
-    if dead := set(cluster.ids) - set(cluster.processes):
-        cluster.start(*dead)
+    cluster.start_stopped()
     cluster.wait_until_in_sync()
     controller = cluster.controller()
     victim, other = (it for it in cluster.ids if it != controller)
@@ -379,7 +379,7 @@ def failover(cluster: TieredBrokers) -> float:
 
     def leads() -> bool:
         cluster.corelog("topic", "elect", "listed")
-        return bool(cluster.at_leader("listed").port == cluster.kafka[victim])
+        return cluster.at_leader("listed").address == cluster.kafka[victim]
 
     until(f"broker {victim} leads", leads)
     acknowledged_ms(cluster, 0)
@@ -420,7 +420,7 @@ def check_disk(folder: Path) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = command_line(__doc__)
     add = parser.add_argument
     add("--only", action="append", choices=ROWS, help="may be repeated")
     add("--short", action="store_true", help="one brief round with little data, to check the script")
@@ -432,17 +432,15 @@ def main() -> None:
     add("--before", type=Path, help="the corelog-broker of a build without tiered storage")
     add("--folder", type=Path, default=Path(tempfile.gettempdir()), help="on the disk to be measured")
     add("--loop", action="store_true", help="as root: use a new XFS in an image of 10 GB in --folder")
-    add("--binaries", type=Path, default=ROOT / "target/release")
-    add("--cache", type=Path, default=Path.home() / ".cache/corelog-peers", help="where Kafka's jars are installed")
+    add("--cache", type=Path, default=CACHE, help="where Kafka's jars are installed")
     options = parser.parse_args()
-    options.binaries, rows = options.binaries.resolve(), options.only or ROWS
+    rows = options.only or ROWS
     if "untiered" in rows and not options.before:
         parser.error("the row `untiered` needs --before")
     if options.short:
         options.seconds, options.rounds, options.mebibytes = 3, 1, 768
     for name in [it for it in os.environ if it.startswith("AWS_")]:
         del os.environ[name]
-    end_by_signals()
     results, failures = list[Result](), []
     try:
         disk = disks.loop_mounted("XFS", options.folder, IMAGE_BYTES) if options.loop else nullcontext(options.folder)
@@ -464,4 +462,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main)

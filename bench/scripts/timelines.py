@@ -6,15 +6,15 @@ import statistics
 import time
 from collections import defaultdict, deque
 from collections.abc import Callable, Mapping
-from contextlib import closing, suppress
+from contextlib import suppress
 from datetime import UTC, datetime
-from http.client import HTTPConnection
 from itertools import pairwise
 from pathlib import Path
-from threading import Event, Thread
+from threading import Event
 from typing import NamedTuple
 
-from launcher import START, Failed
+from rig.background import Background
+from rig.metrics import scrape
 
 # How far back a timeline can be queried. Its file has the whole run.
 RECENT_S = 180
@@ -45,43 +45,13 @@ class Span(NamedTuple):
         return self.began <= other.ended and other.began <= self.ended
 
 
-class Loops:
-    """Threads that run until `stopping` is set."""
-
-    def __init__(self) -> None:
-        self.stopping = Event()
-        self._threads: list[Thread] = []
-        self._errors: list[Exception] = []
-
-    def start(self, loop: Callable[[], None]) -> None:
-        def run() -> None:
-            try:
-                loop()
-            except Exception as error:
-                self._errors.append(error)
-                if not self.stopping.is_set():
-                    raise
-
-        self._threads.append(Thread(target=run, daemon=True))
-        self._threads[-1].start()
-
-    def stop(self) -> None:
-        self.stopping.set()
-        for thread in self._threads:
-            thread.join()
-
-    def raise_errors(self) -> None:
-        if self._errors:
-            raise Failed(str(self._errors[0]))
-
-
 class FsyncLoop:
     """Overwrites one block and fsyncs it, again and again. `log` gets the start and the milliseconds of each."""
 
-    def __init__(self, loops: Loops, file: Path, log: Path) -> None:
+    def __init__(self, loops: Background, file: Path, log: Path) -> None:
         self._spans: deque[Span] = deque(maxlen=int(RECENT_S / FSYNC_PAUSE_S))
         self._running_since: float | None = None
-        loops.start(lambda: self._run(loops.stopping, file, log))
+        loops.start(lambda stopping: self._run(stopping, file, log))
 
     def worst(self, span: Span) -> float:
         running = [Span.since(began)] if (began := self._running_since) else []
@@ -102,10 +72,10 @@ class FsyncLoop:
 class Timeline:
     """Calls `read` at an interval. `log` gets a line of JSON for each sample, with the values that have changed."""
 
-    def __init__(self, loops: Loops, read: Callable[[], Values], interval: float, log: Path) -> None:
+    def __init__(self, loops: Background, read: Callable[[], Values], interval: float, log: Path) -> None:
         self._read = read
         self._samples = deque([self._sample()], maxlen=int(RECENT_S / interval))
-        loops.start(lambda: self._run(loops.stopping, interval, log))
+        loops.start(lambda stopping: self._run(stopping, interval, log))
 
     def around(self, span: Span) -> tuple[Values, Values, float]:
         """The last sample before the span, the first after it, and the seconds between them."""
@@ -195,13 +165,9 @@ def pressure_seconds() -> Values:
     return seconds
 
 
-def metrics(port: int) -> Values:
-    """A local broker's metrics, without the buckets of histograms."""
-    with closing(HTTPConnection("127.0.0.1", port, START)) as connection:
-        connection.request("GET", "/metrics")
-        lines = connection.getresponse().read().decode().replace('"', "").splitlines()
-    pairs = (it.rsplit(" ", 1) for it in lines if it.startswith("corelog_") and "_bucket{" not in it)
-    return {name.removeprefix("corelog_"): float(value) for name, value in pairs}
+def metrics(address: str) -> Values:
+    """Without the buckets of histograms."""
+    return {name.replace('"', ""): value for name, value in scrape(address).items() if "_bucket{" not in name}
 
 
 def time_of_day(monotonic: float) -> str:

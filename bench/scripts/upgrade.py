@@ -15,17 +15,15 @@ also killed once while the builds are mixed. If the new build knows no higher le
 
 import argparse
 import hashlib
-import json
-import shutil
 import signal
 import sys
-import tempfile
 import time
+from collections.abc import Callable
 from pathlib import Path
 
-from clusters import Corelog
-from launcher import START, Failed, Process, end_by_signals, run, until
-from peers import ROOT
+from launcher import START, Failed, Process, run_main, until
+from rig.cluster import Corelog
+from rig.script import command_line, kept_on_failure
 
 SETTINGS = ["offsets.topic.num.partitions=6", "journal.file.bytes=8MiB"]
 # Seconds of load between two steps.
@@ -34,12 +32,12 @@ REST = 1
 NEW_LEVEL = 8
 
 
-def step(what):
+def step(what: str) -> None:
     time.sleep(REST)
     print(what, flush=True)
 
 
-def refused(what, action):
+def refused(what: str, action: Callable[[], object]) -> None:
     try:
         action()
     except Failed as why:
@@ -48,24 +46,22 @@ def refused(what, action):
     raise Failed(f"{what} was not refused")
 
 
-def roll(cluster, program, after_the_first=lambda: None):
+def roll(cluster: Corelog, program: Path, after_the_first: Callable[[], None] = lambda: None) -> None:
     """The controller last."""
     controller = cluster.controller()
     for place, id in enumerate(sorted(cluster.ids, key=lambda id: id == controller)):
         step(f"broker {id} restarts as {program}")
-        cluster.stop(id)
-        cluster.programs[id] = program
-        cluster.start(id)
+        cluster.restart(id, program)
         cluster.wait_until_in_sync()
         if place == 0:
             after_the_first()
 
 
-def there_and_back(cluster, old, new):
-    def finalize():
+def there_and_back(cluster: Corelog, old: Path, new: Path) -> None:
+    def finalize() -> None:
         cluster.corelog("cluster", "upgrade", "--finalize", "--yes")
 
-    def replicate():
+    def replicate() -> None:
         cluster.corelog("topic", "create", "early", "--replication-factor", "3")
 
     roll(cluster, new, lambda: refused("finalizing beside older brokers", finalize))
@@ -77,7 +73,7 @@ def there_and_back(cluster, old, new):
 
 
 def expect_level(cluster: Corelog, level: int) -> None:
-    found = json.loads(cluster.corelog("cluster", "upgrade", "--format", "json"))["feature_level"]
+    found = cluster.corelog.json("cluster", "upgrade")["feature_level"]
     if found != level:
         raise Failed(f"the cluster is at feature level {found}, not {level}")
 
@@ -94,8 +90,7 @@ def there_and_back_with_replicas(cluster: Corelog, old: Path, new: Path, old_lev
     """From the old build's feature level to the highest that the new build knows."""
 
     def finalize() -> int:
-        told = cluster.corelog("cluster", "upgrade", "--finalize", "--yes", "--format", "json")
-        return int(json.loads(told)["feature_level"])
+        return int(cluster.corelog.json("cluster", "upgrade", "--finalize", "--yes")["feature_level"])
 
     def while_mixed() -> None:
         if old_level < NEW_LEVEL:
@@ -124,12 +119,12 @@ def expect_no_replica_set_aside(cluster: Corelog) -> None:
         found = [it for it in folder.glob("quarantine/*") if (it / "partition.metadata").exists()]
         if found := [*found, *folder.glob("journal/set-aside-*")]:
             raise Failed(f"broker {id} has set {found[0]} aside")
-        run([cluster.binaries / "corelog", "log", "verify", "--records", folder], START)
+        cluster.verify_log(folder)
     print("All folders pass `corelog log verify`.")
 
 
-def replicate_and_kill(cluster, topic, old, new, old_level):
-    if any(len(it.replicas) < 3 for it in cluster.partitions() if it.topic == topic):
+def replicate_and_kill(cluster: Corelog, topic: str, old: Path, new: Path, old_level: int) -> None:
+    if any(len(it.replicas) < 3 for it in cluster.partitions(topic)):
         step("the topic gets three replicas")
         cluster.corelog("topic", "reassign", topic, "--replicas", "1,2,3", "--yes")
     until("every partition has three replicas", lambda: all(len(it.in_sync) == 3 for it in cluster.partitions()))
@@ -144,13 +139,13 @@ def replicate_and_kill(cluster, topic, old, new, old_level):
         cluster.wait_until_in_sync()
 
 
-def compare_replicas(cluster, topic):
-    partitions = [it for it in cluster.partitions() if it.topic == topic]
+def compare_replicas(cluster: Corelog, topic: str) -> None:
+    partitions = cluster.partitions(topic)
     cluster.stop(*cluster.ids)
     for partition in partitions:
-        name, digests = f"{topic}-{partition.index}", set()
+        name, digests = f"{topic}-{partition.number}", set()
         for id in partition.replicas:
-            segments = sorted((cluster.data_dir(id) / "data" / name).glob("*.log"))
+            segments = sorted(cluster.directory(id, partition).glob("*.log"))
             # The active segment may end in zeros.
             digests.add(hashlib.sha256(b"".join(it.read_bytes() for it in segments).rstrip(b"\0")).digest())
         if len(digests) > 1:
@@ -158,14 +153,12 @@ def compare_replicas(cluster, topic):
     print("All replicas are equal.")
 
 
-def prove(options, folder):
+def prove(options: argparse.Namespace, folder: Path) -> None:
     old, new = options.old.resolve(), options.binaries / "corelog-broker"
-    with Corelog(folder, 3, options.binaries, SETTINGS) as cluster:
-        cluster.programs = dict.fromkeys(cluster.ids, old)
-        cluster.start(*cluster.ids)
+    with Corelog(folder, 3, options.binaries, SETTINGS, program=old) as cluster:
         command = [options.binaries / "corelog-bench", "--verify", "--cluster", "3", "--brokers", cluster.servers()]
         with Process([*command, "--duration", "3600", "--rate", str(options.rate)], stderr=sys.stdout) as load:
-            until("the group has begun", lambda: any(it.topic == "__consumer_offsets" for it in cluster.partitions()))
+            until("the group has begun", lambda: cluster.partitions("__consumer_offsets"))
             topic = next(it.topic for it in cluster.partitions() if it.topic.startswith("corelog-bench"))
             if options.from_level == 1:
                 there_and_back(cluster, old, new)
@@ -180,22 +173,16 @@ def prove(options, folder):
         expect_no_replica_set_aside(cluster)
 
 
-def main():
-    end_by_signals()
-    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def main() -> None:
+    arguments = command_line(__doc__)
     arguments.add_argument("old", type=Path, help="the older corelog-broker")
     arguments.add_argument("--from-level", type=int, choices=range(1, 9), default=1, help="the feature level of OLD")
-    arguments.add_argument("--binaries", type=lambda it: Path(it).resolve(), default=ROOT / "target/release")
     arguments.add_argument("--folder", type=Path, help="for the brokers' data")
     arguments.add_argument("--rate", type=int, default=2000, help="records a second")
     options = arguments.parse_args()
-    folder = tempfile.mkdtemp(prefix="corelog-upgrade-", dir=options.folder)
-    try:
+    with kept_on_failure(options.folder) as folder:
         prove(options, folder)
-    except Failed as why:
-        sys.exit(f"{why}\nThe brokers' files and logs stay in {folder}")
-    shutil.rmtree(folder)
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main)

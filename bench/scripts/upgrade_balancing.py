@@ -1,5 +1,4 @@
 #!/usr/bin/env python3
-# mypy: allow-untyped-calls
 """Proves that an upgraded cluster moves nothing until it is asked to.
 
     bench/scripts/upgrade_balancing.py OLD/corelog-broker [--binaries target/release] [--folder DIR]
@@ -10,18 +9,12 @@ finalizing, and while a broker is dead. Then one topic is pinned and balancing i
 Last, a new cluster must have balancing on, and refuse OLD. If anything fails, the brokers' files and logs stay.
 """
 
-import argparse
-import re
-import shutil
-import sys
-import tempfile
-import urllib.request
 from collections import Counter
 from pathlib import Path
 
-from clusters import ANSWER, Corelog
-from launcher import Failed, end_by_signals, free_ports, until
-from peers import ROOT
+from launcher import Command, Failed, require, run_main, until
+from rig.cluster import Corelog
+from rig.script import absolute, command_line, kept_on_failure
 
 INTERVAL_MS, DEAD_AFTER_MS = 50, 500
 # Enough for a fenced broker to count as dead.
@@ -37,39 +30,28 @@ BY_HAND, BY_CONTROLLER = "by-hand", "by-controller"
 
 
 class MixedCluster(Corelog):
-    def __init__(self, folder: Path, size: int, binaries: Path, old: Path) -> None:
-        folder.mkdir()
-        super().__init__(folder, size, binaries, ["journal.file.bytes=4MiB"])
+    def __init__(self, folder: Path, size: int, binaries: Path, old: Path, program: Path | None = None) -> None:
+        super().__init__(folder, size, binaries, ["journal.file.bytes=4MiB"], program=program)
         self.old, self.new = old, binaries / "corelog-broker"
 
-    def command(self, broker: int) -> list[str]:
+    def command(self, broker: int) -> Command:
         settings = BALANCING if self.programs[broker] == self.new else ()
         return [*super().command(broker), *(f"--set={it}" for it in settings)]
 
-    def restart(self, broker: int, program: Path) -> None:
-        self.stop(broker)
-        self.programs[broker] = program
-        self.start(broker)
+    def restart(self, broker: int, program: Path | None = None) -> None:
+        super().restart(broker, program)
         self.wait_until_in_sync()
 
     def run(self, words: str) -> str:
-        return str(self.corelog(*words.split()))
+        return self.corelog(*words.split())
 
     def is_balancing(self) -> bool:
         return bool(self.metric(self.controller(), "balance_enabled"))
 
     def replicas(self) -> dict[tuple[str, int], list[int]]:
-        return {(it.topic, it.index): it.replicas for it in self.partitions()}
+        return {(it.topic, it.number): it.replicas for it in self.partitions()}
 
-    def metric(self, broker: int, name: str) -> int:
-        """The sum over all labels."""
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.http[broker]}/metrics", timeout=ANSWER) as response:
-            values = re.findall(rf"(?m)^corelog_{name}\b\S* (\d+)$", response.read().decode())
-        if not values:
-            raise Failed(f"broker {broker} has no metric {name}")
-        return sum(map(int, values))
-
-    def upgraded_sum(self, name: str) -> int:
+    def upgraded_sum(self, name: str) -> float:
         return sum(self.metric(it, name) for it in self.processes if self.programs[it] == self.new)
 
     def wait_for_rounds(self) -> None:
@@ -77,16 +59,9 @@ class MixedCluster(Corelog):
         until(f"{ROUNDS} rounds pass", lambda: self.upgraded_sum("balance_rounds_total") >= before + ROUNDS)
 
 
-def expect(holds: object, otherwise: str) -> None:
-    if not holds:
-        raise Failed(otherwise)
-
-
 class Upgrade:
     def __init__(self, cluster: MixedCluster) -> None:
         self._cluster = cluster
-        cluster.programs = dict.fromkeys(cluster.ids, cluster.old)
-        cluster.start(*cluster.ids)
         cluster.run(f"broker drain {EMPTY_BROKER} --yes")
         cluster.run(f"topic create {BY_HAND} {BY_CONTROLLER} --partitions {PARTITIONS} --replication-factor 2")
         for index in range(PARTITIONS):
@@ -117,11 +92,11 @@ class Upgrade:
             cluster.restart(broker, cluster.new)
         cluster.run("config set --cluster auto.balance.enable=true")
         self._expect_no_move("with balancing on before finalizing")
-        expect(cluster.is_balancing(), "balancing is off")
+        require(cluster.is_balancing(), "balancing is off")
         cluster.run("config unset --cluster auto.balance.enable")
         cluster.run("cluster upgrade --finalize --yes")
         self._expect_no_move("after finalizing")
-        expect(not cluster.is_balancing(), "balancing is on")
+        require(not cluster.is_balancing(), "balancing is on")
 
     def kill_controller(self) -> None:
         cluster = self._cluster
@@ -141,15 +116,15 @@ class Upgrade:
         share = 2 * PARTITIONS // len(cluster.ids)
         until("the replicas are even", lambda: self._counts(BY_CONTROLLER) == [share] * len(cluster.ids))
         cluster.wait_for_rounds()
-        expect(self._of(BY_HAND) == pinned, "a pinned partition has moved")
+        require(self._of(BY_HAND) == pinned, "a pinned partition has moved")
         counts = f"{self._counts(BY_CONTROLLER)} replicas, and the pinned one {self._counts(BY_HAND)}"
         print(f"with balancing on, the other topic has {counts}", flush=True)
 
     def _expect_no_move(self, when: str) -> None:
         cluster = self._cluster
         cluster.wait_for_rounds()
-        expect(cluster.replicas() == self._placed, f"replicas have moved {when}: {cluster.replicas()}")
-        expect(cluster.upgraded_sum("balance_moves_total") == 0, f"a move has started {when}")
+        require(cluster.replicas() == self._placed, f"replicas have moved {when}: {cluster.replicas()}")
+        require(cluster.upgraded_sum("balance_moves_total") == 0, f"a move has started {when}")
         print(f"nothing moves in {ROUNDS} rounds {when}", flush=True)
 
     def _of(self, topic: str) -> list[list[int]]:
@@ -161,15 +136,11 @@ class Upgrade:
 
 
 def join_new_cluster(cluster: MixedCluster) -> None:
-    cluster.start(*cluster.ids)
-    expect(cluster.is_balancing(), "a new cluster has balancing off")
-    broker = max(cluster.ids) + 1
-    cluster.kafka[broker], cluster.own[broker], cluster.http[broker] = free_ports(3)
-    cluster.programs[broker] = cluster.old
+    require(cluster.is_balancing(), "a new cluster has balancing off")
     try:
-        cluster.start(broker)
+        cluster.add_broker(cluster.old)
     except Failed as why:
-        expect("feature level" in str(why), f"the old build fails for another reason: {why}")
+        require("feature level" in str(why), f"the old build fails for another reason: {why}")
         print(f"a new cluster has balancing on, and refuses the old build: {why}", flush=True)
     else:
         raise Failed("the old build has joined a new cluster")
@@ -177,16 +148,13 @@ def join_new_cluster(cluster: MixedCluster) -> None:
 
 
 def main() -> None:
-    end_by_signals()
-    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    arguments.add_argument("old", type=Path, help="the older corelog-broker")
-    arguments.add_argument("--binaries", type=Path, default=ROOT / "target/release")
+    arguments = command_line(__doc__)
+    arguments.add_argument("old", type=absolute, help="the older corelog-broker")
     arguments.add_argument("--folder", type=Path, help="for the brokers' data")
     options = arguments.parse_args()
-    folder = Path(tempfile.mkdtemp(prefix="corelog-upgrade-", dir=options.folder))
-    builds = options.binaries.resolve(), options.old.resolve()
-    try:
-        with MixedCluster(folder / "upgraded", EMPTY_BROKER, *builds) as cluster:
+    builds = options.binaries, options.old
+    with kept_on_failure(options.folder) as folder:
+        with MixedCluster(folder / "upgraded", EMPTY_BROKER, *builds, program=options.old) as cluster:
             upgrade = Upgrade(cluster)
             upgrade.mix()
             upgrade.finalize()
@@ -194,10 +162,7 @@ def main() -> None:
             upgrade.turn_on()
         with MixedCluster(folder / "new", len(VOTERS), *builds) as cluster:
             join_new_cluster(cluster)
-    except Failed as why:
-        sys.exit(f"{why}\nThe brokers' files and logs stay in {folder}")
-    shutil.rmtree(folder)
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main)

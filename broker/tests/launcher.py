@@ -1,4 +1,4 @@
-"""Starts, awaits and stops processes for all Python scripts. Their folders link to this file.
+"""Starts, awaits and stops processes for all Python scripts. The package `rig` builds on it.
 
 No process outlives its script. A `with` block kills it at its end, and a watchdog does if the script
 ends first, even by SIGKILL. All timeouts are in seconds.
@@ -115,6 +115,21 @@ class Process(subprocess.Popen[bytes]):
     def wait_for_log(self, pattern: str, timeout: float = START) -> re.Match[str]:
         """Waits for the regular expression by which the process logs that it is ready."""
         return self.wait_until_ready(lambda: re.search(pattern, self.logged()), timeout)
+
+    def expect_running(self) -> None:
+        if self.poll() is not None:
+            raise self._failure(f"{self.name} has ended")
+
+    def cpu_seconds(self) -> float:
+        """User and kernel time, with that of its children that have ended (proc_pid_stat(5))."""
+        fields = Path(f"/proc/{self.pid}/stat").read_text().rsplit(")", 1)[1].split()
+        return sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK")
+
+    def memory(self, field: str = "VmRSS") -> int:
+        """A size of proc_pid_status(5), in bytes."""
+        if not (found := re.search(rf"{field}:\s+(\d+) kB", Path(f"/proc/{self.pid}/status").read_text())):
+            raise ProcessLookupError(f"{self.name} has ended")
+        return int(found[1]) * 1024
 
     def write_line(self, line: str) -> None:
         """If the process has ended, the next `read_line` reports it."""
@@ -250,6 +265,23 @@ def run(command: Command, timeout: float) -> str:
     return printed
 
 
+def attempt(
+    command: Command, stdin: str = "", timeout: float = START, env: Environment = None
+) -> subprocess.CompletedProcess[bytes]:
+    """Runs a command that may fail, but must end within the timeout."""
+    with Process(command, stdin=PIPE, stdout=PIPE, stderr=PIPE, env=env) as process:
+        try:
+            stdout, stderr = process.communicate(stdin.encode(), timeout)
+        except subprocess.TimeoutExpired:
+            raise Failed(f"{process.name} did not end within {timeout} s") from None
+    return subprocess.CompletedProcess(command, process.returncode, stdout, stderr)
+
+
+def require(holds: object, otherwise: str) -> None:
+    if not holds:
+        raise Failed(otherwise)
+
+
 def until(what: str, look: Callable[[], T | None], timeout: float = START, step: float = 0.05) -> T:
     """Polls until the result is true. A failed connection or a truncated response is no result."""
     deadline = time.monotonic() + timeout
@@ -281,12 +313,13 @@ def end_by_signals() -> None:
         signal.signal(one, lambda *_: sys.exit("ended by a signal"))
 
 
-def run_main(main: Callable[[], None]) -> None:
-    """Runs a script that cleans up after a signal, and prints a failure without a traceback."""
+def run_main(main: Callable[[], int | None], *expected: type[Exception]) -> None:
+    """Runs a script that cleans up after a signal, and prints `Failed` and `expected` without a traceback."""
     end_by_signals()
+    errors: tuple[type[Exception], ...] = Failed, *expected
     try:
-        main()
-    except Failed as why:
+        sys.exit(main())
+    except errors as why:
         sys.exit(str(why))
 
 

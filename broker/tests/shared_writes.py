@@ -14,7 +14,6 @@ import os
 import platform
 import re
 import shutil
-import socket
 import struct
 import subprocess
 import sys
@@ -24,16 +23,17 @@ from collections import Counter, defaultdict
 from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any, NamedTuple, NoReturn
+from typing import NamedTuple, NoReturn
 
-from launcher import START, Failed, LocalCluster, run, run_main, until
+from launcher import START, Failed, run, run_main, until
+from rig.local_cluster import LocalCluster
+from rig.wire import FETCH, Connection, metadata, one_partition, record_batch
 
 BROKERS, SHARDS, PARTITIONS = 2, 3, 12
 WARM_UP, REQUESTS = 20, 150
 # Shards report to the disk scheduler every 20 ms, and when its window of 200 ms ends.
 REPORTS_PER_SECOND, SPARE_REPORTS = 55, 5
 CACHE_LINE = 64
-PRODUCE, FETCH, METADATA = 0, 1, 3
 HIT = struct.Struct("3q")
 
 # In the order of `gregs`, each with the names of its lowest 8, 4, 2 and 1 bytes.
@@ -79,77 +79,24 @@ def build_library(broker: Path, folder: Path) -> list[str]:
     return functions
 
 
-def string(text: str) -> bytes:
-    return struct.pack(">h", len(text)) + text.encode()
+class Client(Connection):
+    """For one partition."""
 
+    def __init__(self, address: str, topic: str, partition: int) -> None:
+        super().__init__(address)
+        self.topic, self.partition, self.last_offset = topic, partition, 0
 
-def varint(number: int) -> bytes:
-    groups = [2 * number >> shift & 0x7F for shift in range(0, (2 * number).bit_length() or 1, 7)]
-    return bytes([*(it | 0x80 for it in groups[:-1]), groups[-1]])
-
-
-def batch_of(size: int) -> bytes:
-    """One record with an empty key, and a value of this size."""
-    record, now = bytes(4) + varint(size) + bytes(size + 1), int(time.time() * 1000)
-    checked = struct.pack(">hiqqqhii", 0, 0, now, now, -1, -1, -1, 1) + varint(len(record)) + record
-    crc = 0xFFFFFFFF
-    for byte in checked:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ (0x82F63B78 if crc & 1 else 0)
-    return struct.pack(">qiibI", 0, len(checked) + 9, -1, 2, crc ^ 0xFFFFFFFF) + checked
-
-
-class Connection(ExitStack):
-    """For one partition. https://kafka.apache.org/protocol has the messages."""
-
-    def __init__(self, port: int, topic: str, partition: int = 0) -> None:
-        super().__init__()
-        self.socket = self.enter_context(socket.create_connection(("127.0.0.1", port), START))
-        self.responses = self.enter_context(self.socket.makefile("rb"))
-        self.topic, self.last_offset = topic, 0
-        self.partition = struct.pack(">i", 1) + string(topic) + struct.pack(">ii", 1, partition)
-        self.rest = b""
-
-    def call(self, api: int, version: int, body: bytes) -> None:
-        request = struct.pack(">hhih", api, version, 0, -1) + body
-        self.socket.sendall(struct.pack(">i", len(request)) + request)
-        (length,) = struct.unpack(">i", self.responses.read(4))
-        self.rest = self.responses.read(length)[4:]
-
-    def take(self, layout: str) -> tuple[Any, ...]:
-        """The next fields of the response."""
-        fields = struct.Struct(f">{layout}")
-        taken, self.rest = self.rest[: fields.size], self.rest[fields.size :]
-        return fields.unpack(taken)
-
-    def produce(self, batch: bytes) -> None:
-        self.call(PRODUCE, 3, struct.pack(">hhi", -1, -1, 30_000) + self.partition + struct.pack(">i", len(batch)) + batch)
-        error, self.last_offset = self.take(f"{len(self.partition)}xhq")
+    def append(self, batch: bytes) -> None:
+        error, self.last_offset = self.produce(self.topic, self.partition, batch)
         if error:
             raise Failed(f"a produce to {self.topic} has failed with error {error}")
 
     def fetch_last_batch(self) -> None:
-        limits = struct.pack(">iiiib", -1, 0, 1, 1 << 20, 0)
-        self.call(FETCH, 4, limits + self.partition + struct.pack(">qi", self.last_offset, 1 << 20))
-        error, length = self.take(f"4x{len(self.partition)}xh20xi")
+        limits, partition = struct.pack(">iiiib", -1, 0, 1, 1 << 20, 0), one_partition(self.topic, self.partition)
+        response = self.call(FETCH, 4, limits + partition + struct.pack(">qi", self.last_offset, 1 << 20))
+        error, length = response.take(f"4x{len(partition)}xh20xi")
         if error or not length:
             raise Failed(f"a fetch from {self.topic} has returned error {error} and {length} bytes")
-
-    def leaders(self) -> dict[int, int]:
-        """The port of each shard that leads a partition of the topic, and one such partition."""
-        self.call(METADATA, 0, struct.pack(">i", 1) + string(self.topic))
-        ports, leaders = {}, {}
-        for _ in range(*self.take("i")):
-            node, host_length = self.take("ih")
-            (ports[node],) = self.take(f"{host_length}xi")
-        for _ in range(*self.take(f"6x{len(string(self.topic))}xi")):
-            partition, leader, replicas = self.take("2xiii")
-            (in_sync,) = self.take(f"{4 * replicas}xi")
-            self.take(f"{4 * in_sync}x")
-            if leader in ports and in_sync == replicas:
-                leaders[ports[leader]] = partition
-        return leaders
 
 
 class Write(NamedTuple):
@@ -172,21 +119,21 @@ class Breakpoints:
             if re.fullmatch(r"shard-\d+\n", (thread / "comm").read_text())
         }
 
-    def during(self, request: Callable[[Connection], None], connection: Connection) -> tuple[Counter[Write], float]:
+    def during(self, request: Callable[[Client], None], client: Client) -> tuple[Counter[Write], float]:
         """The shards' atomic writes beside the requests, and the reports that fit into their time."""
         for _ in range(WARM_UP):
-            request(connection)
+            request(client)
         began = time.monotonic()
         os.truncate(self.hits, 0)
         for _ in range(REQUESTS):
-            request(connection)
+            request(client)
         noted, shards = self.hits.read_bytes(), self.broker_of_shard
         reports = (time.monotonic() - began) * REPORTS_PER_SECOND + SPARE_REPORTS
         hits = HIT.iter_unpack(noted[: len(noted) - len(noted) % HIT.size])
         return Counter(Write(shards[hit[0]], *hit) for hit in hits if hit[0] in shards), reports
 
-    def check(self, what: str, request: Callable[[Connection], None], connections: list[Connection]) -> bool:
-        runs = [self.during(request, it) for it in connections]
+    def check(self, what: str, request: Callable[[Client], None], clients: list[Client]) -> bool:
+        runs = [self.during(request, it) for it in clients]
         if not all(writes for writes, _ in runs):
             raise Failed("no shard has hit a breakpoint: the broker must be linked dynamically")
         if min(reports for _, reports in runs) >= REQUESTS:
@@ -206,18 +153,20 @@ class Breakpoints:
         return not shared
 
 
-def connect(stack: ExitStack, corelog: Path, cluster: LocalCluster, replicas: int) -> list[Connection]:
+def connect(stack: ExitStack, cluster: LocalCluster, replicas: int) -> list[Client]:
     """Creates a topic, and connects to each shard."""
-    topic, addresses = f"replicas-{replicas}", cluster.description["brokers"][0]
-    sizes = f"--partitions={PARTITIONS}", f"--replication-factor={replicas}"
-    run([corelog, "--brokers", addresses["native"], "topic", "create", topic, *sizes], START)
-    with Connection(int(addresses["kafka"].rpartition(":")[2]), topic) as first:
+    topic = f"replicas-{replicas}"
+    cluster.corelog.create_topic(topic, PARTITIONS, replicas)
 
-        def on_all_shards() -> dict[int, int] | None:
-            return leaders if len(leaders := first.leaders()) == BROKERS * SHARDS else None
+    def on_all_shards() -> dict[str, int] | None:
+        """The address of each shard, and a partition that it leads."""
+        nodes, partitions = metadata(cluster.description["brokers"][0]["kafka"])
+        in_sync = (it for it in partitions if it.topic == topic and len(it.in_sync) == replicas)
+        leaders = {nodes[it.leader]: it.number for it in in_sync if it.leader in nodes}
+        return leaders if len(leaders) == BROKERS * SHARDS else None
 
-        leaders = until(f"each shard leads a partition of {topic}", on_all_shards)
-    return [stack.enter_context(Connection(port, topic, partition)) for port, partition in leaders.items()]
+    leaders = until(f"each shard leads a partition of {topic}", on_all_shards)
+    return [stack.enter_context(Client(address, topic, partition)) for address, partition in leaders.items()]
 
 
 def main() -> None:
@@ -226,7 +175,7 @@ def main() -> None:
     if platform.machine() != "x86_64" or not all(map(shutil.which, ("gcc", "objdump"))):
         skip("this needs x86-64, gcc and objdump")
     corelog, broker = (Path(sys.argv[1], it).resolve() for it in ("corelog", "corelog-broker"))
-    small, large = batch_of(1000), batch_of(100_000)
+    small, large = (record_batch([(b"", bytes(it))]) for it in (1000, 100_000))
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="."))).resolve()
         functions = build_library(broker, folder)
@@ -238,12 +187,12 @@ def main() -> None:
         preload = os.environ | {"LD_PRELOAD": f"{folder}/breakpoints.so"}
         cluster = stack.enter_context(LocalCluster(corelog, flags, folder / "log", preload))
         breakpoints = Breakpoints(folder / "hits", functions, cluster)
-        alone, replicated = (connect(stack, corelog, cluster, it) for it in (1, BROKERS))
+        alone, replicated = (connect(stack, cluster, it) for it in (1, BROKERS))
         passed = [
-            breakpoints.check("a small produce", lambda it: it.produce(small), alone),
-            breakpoints.check("a fetch", Connection.fetch_last_batch, alone),
-            breakpoints.check("a produce that bypasses the journal", lambda it: it.produce(large), alone),
-            breakpoints.check("a produce with a follower's append", lambda it: it.produce(small), replicated),
+            breakpoints.check("a small produce", lambda it: it.append(small), alone),
+            breakpoints.check("a fetch", Client.fetch_last_batch, alone),
+            breakpoints.check("a produce that bypasses the journal", lambda it: it.append(large), alone),
+            breakpoints.check("a produce with a follower's append", lambda it: it.append(small), replicated),
         ]
     if not all(passed):
         raise Failed("requests write to memory that shards share: count on the shard, and report periodically")

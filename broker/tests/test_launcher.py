@@ -1,14 +1,19 @@
-"""Tests launcher.py on shell scripts: python3 -B broker/tests/test_launcher.py"""
+"""Tests launcher.py, and what needs no broker in `rig`: python3 -B broker/tests/test_launcher.py"""
 
 import signal
+import socket
 import sys
 import tempfile
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 from subprocess import PIPE
 
-from launcher import Failed, Process, StandaloneBroker, free_ports, run, until
+from launcher import Failed, Process, StandaloneBroker, attempt, free_ports, run, until
+from rig.background import Background, LineProducer
+from rig.proxy import Proxy
+from rig.wire import host_and_port
 
 # Prints its own id and its child's.
 WITH_A_CHILD = "sleep 600 & echo $$ $!; wait"
@@ -116,6 +121,33 @@ class LauncherTest(unittest.TestCase):
             run([self.log], 60)
         with self.assertRaisesRegex(Failed, "cannot be started: Permission denied"):
             run([self.log.parent], 60)
+
+    def test_attempt_returns_a_failure_but_does_not_wait_for_ever(self) -> None:
+        ended = attempt(shell("cat; echo error >&2; exit 3"), "input")
+        self.assertEqual((ended.returncode, ended.stdout, ended.stderr), (3, b"input", b"error\n"))
+        with self.assertRaisesRegex(Failed, "^sh did not end within 0 s$"):
+            attempt(shell("sleep 600"), timeout=0)
+
+    def test_an_error_in_the_background_fails_the_block(self) -> None:
+        with self.assertRaisesRegex(Failed, "division by zero"), Background(lambda it: it.wait() / 0):
+            pass
+
+    def test_a_line_producer_counts_the_lines_that_its_client_gets(self) -> None:
+        with LineProducer(shell("cat >&2"), self.log, 1000, lambda it: b"%d" % it) as producer:
+            until("lines are sent", lambda: producer.sent > 10)
+            self.assertEqual(producer.finish(), 0)
+        self.assertEqual([*map(int, producer.logged().split())], [*range(producer.sent)])
+
+    def test_a_proxy_relays_until_it_is_switched(self) -> None:
+        for delay_s in 0, 0.001:
+            with socket.create_server(("127.0.0.1", 0)) as server, closing(Proxy(delay_s=delay_s)) as proxy:
+                proxy.switch("{}:{}".format(*server.getsockname()))
+                with socket.create_connection(host_and_port(proxy.address)) as client, server.accept()[0] as served:
+                    client.sendall(b"?")
+                    served.sendall(served.recv(1) + b"!")
+                    self.assertEqual(client.recv(2, socket.MSG_WAITALL), b"?!")
+                    proxy.switch(None)
+                    self.assertEqual((client.recv(1), served.recv(1)), (b"", b""))
 
     def test_a_broker_has_the_addresses_that_it_prints(self) -> None:
         with StandaloneBroker(shell("echo kafka a:1; echo http a:2; sleep 600")) as broker:

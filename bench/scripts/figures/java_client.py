@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from launcher import Failed, Process
 from peers import CLIENT_CORE, Broker
-from samples import Json
+from rig import Json
 
 from . import machine
 
@@ -109,7 +109,7 @@ class JavaClient:
         written = machine.written(target.folder)
         return {
             "broker": target.cpu_seconds(),
-            "client": Broker("", self._process).cpu_seconds(),
+            "client": self._process.cpu_seconds(),
             "steal": machine.cpu_times().stolen,
             "disk_bytes": written.bytes,
             "disk_writes": written.operations,

@@ -4,13 +4,13 @@ import os
 import platform
 import re
 import time
-from collections.abc import Collection
 from pathlib import Path
 from typing import NamedTuple
 
-from launcher import START, Failed, Process, run, until
+from launcher import START, Failed, run, until
 from peers import FLUSH
-from samples import Json
+from rig import Json
+from rig.cluster import Corelog
 
 SECTOR_BYTES = 512
 
@@ -70,13 +70,14 @@ def cpu_times() -> CpuTimes:
     return CpuTimes(user + nice + system + irq + softirq, steal)
 
 
-def prepare_journals(binaries: Path, servers: str, brokers: Collection[Process]) -> None:
+def prepare_journals(cluster: Corelog) -> None:
     """After its first few megabytes, a new shard fills its journal files with zeros. That must precede a measurement."""
     load = ["--workload=steady", "--durability=sync", "--partitions=16", "--record-size=1KiB", "--batch-size=16KiB"]
-    run([binaries / "corelog-bench", f"--brokers={servers}", *load, "--rate=20000", "--duration=3"], START)
+    load += ["--rate=20000", "--duration=3"]
+    run([cluster.binaries / "corelog-bench", f"--brokers={cluster.servers()}", *load], START)
 
     def stored() -> int:
-        counters = "".join(Path(f"/proc/{it.pid}/io").read_text() for it in brokers)
+        counters = "".join(Path(f"/proc/{it.pid}/io").read_text() for it in cluster.processes.values())
         return sum(map(int, re.findall(r"^write_bytes: (\d+)", counters, re.MULTILINE)))
 
     def have_ended() -> bool:

@@ -7,7 +7,7 @@ from pathlib import Path
 from string import Template
 
 from markdown_tables import markdown
-from samples import Json
+from rig import Json
 
 from . import chart, curves
 from .java_client import PARTITIONS, RECORD_BYTES

@@ -4,7 +4,6 @@ import argparse
 import json
 import os
 import shutil
-import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from itertools import product
@@ -12,10 +11,10 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import peers
-from clusters import Corelog
 from launcher import Failed, run
-from peers import BROKER_CORE, PEERS, Broker
-from samples import Json, Sample
+from peers import Broker
+from rig import Json
+from rig.cluster import Corelog
 
 from . import disks, machine
 from .java_client import FULL_SPEED, JOBS, JavaClient, Target, run_job, start_java
@@ -39,6 +38,7 @@ SETTINGS = (
     "log.segment.delete.delay.ms=0",
     "log.segment.delete.step.bytes=2GiB",
 )
+PEERS = {"kafka": ("Apache Kafka", peers.install_kafka), "redis": ("Redis", peers.install_redis)}
 
 # corelog-bench workloads.
 LONE_RECORDS = {"kind": "end-to-end", "rate": 1000, "record-size": "100B"}
@@ -67,11 +67,12 @@ class Rig:
         return self.finished.pop(0) if self.finished else measure(*arguments)
 
     def install(self, name: str) -> Any:
-        """What `peers.serving` needs to start one of PEERS."""
+        """The jars of `kafka`, or the command of `redis`."""
+        title, install = PEERS[name]
         try:
-            installed, self.versions[name] = PEERS[name].install(self.options.cache)
+            installed, self.versions[name] = install(self.options.cache)
         except Failed as why:
-            raise Skipped(f"{PEERS[name].name} cannot be installed: {why}") from None
+            raise Skipped(f"{title} cannot be installed: {why}") from None
         return installed
 
     def client(self) -> JavaClient:
@@ -93,9 +94,8 @@ class Rig:
         """Starts and warms up the broker at the first call."""
         if not self._kafka:
             self.client()
-            serving = peers.serving(PEERS["kafka"], self.install("kafka"), "", self.folder)
-            self._kafka = broker = self._kafka_stack.enter_context(serving)
-            target = Target(broker.address, broker.cpu_seconds, self.folder)
+            self._kafka = broker = self._kafka_stack.enter_context(peers.kafka(self.install("kafka"), self.folder))
+            target = Target(broker.address, broker.process.cpu_seconds, self.folder)
             self.warm_up(target, None, self.options.jvm_warm_up)
             self._load_until_warm(target)
         return self._kafka
@@ -122,17 +122,15 @@ class Rig:
     @contextmanager
     def corelog_broker(self, folder: Path, scheme: str, shards: int = 1, under: Sequence[str] = ()) -> Iterator[Broker]:
         """All its shards share the broker's core. `under` is a command that runs it."""
-        program = [*under, self.options.binaries / "corelog-broker", "--cores=" + f"{BROKER_CORE}," * shards]
-        program += [f"--set={setting}" for setting in SETTINGS]
-        with peers.serving(peers.corelog(program), program, scheme, folder) as broker:
-            native = broker.process.wait_for_log(r"(?m)^native (\S+)")[1]
-            machine.prepare_journals(self.options.binaries, native, [broker.process])
-            yield broker
+        binaries = self.options.binaries
+        with peers.corelog(binaries, folder, *SETTINGS, peers.PROMPT_RETENTION, shards=shards, under=under) as cluster:
+            machine.prepare_journals(cluster)
+            yield Broker(scheme + cluster.bootstrap() if scheme else cluster.servers(), cluster.processes[1])
 
     @contextmanager
     def corelog(self, folder: Path, shards: int = 1, under: Sequence[str] = ()) -> Iterator[Target]:
         with self.corelog_broker(folder, "kafka://", shards, under) as broker:
-            yield Target(broker.address, broker.cpu_seconds, folder)
+            yield Target(broker.address, broker.process.cpu_seconds, folder)
 
 
 def require_programs(*programs: str) -> None:
@@ -187,7 +185,8 @@ def native(rig: Rig) -> Iterator[Json]:
 def minute(rig: Rig) -> Iterator[Json]:
     broker, options = rig.kafka(), rig.options
     with rig.corelog(rig.folder) as corelog:
-        sides = [("Kafka", Target(broker.address, broker.cpu_seconds, rig.folder), None), ("Corelog", corelog, "sync")]
+        kafka = Target(broker.address, broker.process.cpu_seconds, rig.folder)
+        sides = [("Kafka", kafka, None), ("Corelog", corelog, "sync")]
         for rate, (name, target, durability) in product((MINUTE_RATE, FULL_SPEED), sides):
             figures = rig.once(rig.client().load, target, durability, rate, options.warm_up, options.long_seconds)
             yield {"broker": name, "durability": durability, **figures}
@@ -196,7 +195,7 @@ def minute(rig: Rig) -> Iterator[Json]:
 def java(rig: Rig) -> Iterator[Json]:
     broker = rig.kafka()
     with rig.corelog(rig.folder) as corelog:
-        kafka = Target(broker.address, broker.cpu_seconds, rig.folder)
+        kafka = Target(broker.address, broker.process.cpu_seconds, rig.folder)
         sides = [("Kafka", kafka, None), *(("Corelog", corelog, it) for it in DURABILITIES)]
         for number in range(rig.options.rounds):
             # A side that has fallen behind skips this round's higher rates.
@@ -241,13 +240,9 @@ def shards(rig: Rig) -> Iterator[Json]:
 
 def replicas(rig: Rig) -> Iterator[Json]:
     rig.client()
-    with (
-        tempfile.TemporaryDirectory(dir=rig.folder) as folder,
-        Corelog(folder, 3, rig.options.binaries, SETTINGS) as cluster,
-    ):
-        cluster.start(*cluster.ids)
-        machine.prepare_journals(rig.options.binaries, cluster.servers(), cluster.processes.values())
-        target = Target(cluster.kafka_servers(), cluster.cpu_seconds, rig.folder, replicas=3)
+    with Corelog(rig.folder, 3, rig.options.binaries, SETTINGS, is_temporary=True) as cluster:
+        machine.prepare_journals(cluster)
+        target = Target(f"kafka://{cluster.bootstrap()}", cluster.cpu_seconds, rig.folder, replicas=3)
         for rate, durability in product((MODERATE_RATE, FULL_SPEED), DURABILITIES):
             yield {"durability": durability, **rig.load(target, durability, rate)}
 
@@ -276,15 +271,14 @@ def xfs(rig: Rig) -> Iterator[Json]:
 
 
 def small_requests(rig: Rig, broker: Broker, durability: str, load: Json) -> Json:
-    options, file = rig.options, rig.folder / "report.json"
+    options = rig.options
     load = {**load, "warm-up": options.warm_up / 2}
-    peers.measure(options.binaries / "corelog-bench", broker, durability, load, options.seconds, file)
-    report = json.loads(file.read_text())
+    report = peers.measure(options.binaries, broker, durability, load, options.seconds, rig.folder)
     latency = report["latency"][0]
     rate = latency["sent"] * load["rate"] if "rate" in load else report["throughput"][0]["records_per_s"]
     # Samples count from the start of corelog-bench. In this window it has connected, and does not yet read back.
     end = load["warm-up"] + options.seconds
-    samples = [it for it in map(Sample._make, report["samples"]) if end - options.seconds / 2 <= it.seconds <= end]
+    samples = [it for it in report["samples"] if end - options.seconds / 2 <= it.seconds <= end]
     if len(samples) < 2:
         raise Failed("the load was too short to sample the broker's CPU time: raise --seconds")
     busy = (samples[-1].cpu_seconds - samples[0].cpu_seconds) / (samples[-1].seconds - samples[0].seconds)
@@ -303,7 +297,7 @@ def redis(rig: Rig) -> Iterator[Json]:
     for durability, appendfsync in zip(DURABILITIES, ("everysec", "always"), strict=True):
         with ExitStack() as stack:
             sides = [
-                ("Redis", stack.enter_context(peers.serving(PEERS["redis"], program, appendfsync, rig.folder))),
+                ("Redis", stack.enter_context(peers.redis(program, rig.folder, appendfsync))),
                 ("Corelog", stack.enter_context(rig.corelog_broker(rig.folder, ""))),
             ]
             for number, load in enumerate([*[LONE_RECORDS] * rig.options.rounds, MANY_CLIENTS]):

@@ -5,7 +5,7 @@ from math import isclose
 from typing import NamedTuple
 
 from markdown_tables import spread
-from samples import Json
+from rig import Json
 
 from .java_client import FULL_SPEED, JOBS
 

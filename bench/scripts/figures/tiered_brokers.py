@@ -1,10 +1,8 @@
-# mypy: allow-untyped-calls
 """Brokers with a store of their own, and their topics, for tiered_speed.py."""
 
 import argparse
 import os
 import struct
-import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -42,7 +40,7 @@ class TieredBrokers(Brokers):
 
     def topic(self, name: str, partitions: int, *configs: str, replicas: int = 1) -> Topic:
         """Creates it, and waits until its leader answers."""
-        self.create(name, partitions, replicas, *(f"--config={it}" for it in configs))
+        self.corelog.create_topic(name, partitions, replicas, *configs)
 
         def ends() -> Topic:
             topic = self.at_leader(name)._replace(partitions=partitions)
@@ -53,7 +51,7 @@ class TieredBrokers(Brokers):
         return once_accepted(ends)
 
     def at_leader(self, name: str) -> Topic:
-        leader = next((it.leader for it in self.partitions() if it.topic == name), -1)
+        leader = next((it.leader for it in self.partitions(name)), -1)
         if leader not in self.processes:
             raise Refused(f"{name} has no leader")
         return Topic(self.kafka[leader], name)
@@ -112,7 +110,7 @@ def wait_for_upload(topic: Topic) -> None:
 
 
 def cores_without_first_shard() -> list[int]:
-    """Those that a broker of one shard leaves: see `GrowingCluster.command`."""
+    """Those that a broker of one shard leaves: see `broker_on_first_core`."""
     cores = sorted(os.sched_getaffinity(0))
     return cores[:1] + cores[2:]
 
@@ -123,17 +121,14 @@ def running(
 ) -> Iterator[TieredBrokers]:
     """Brokers with a store of their own, or those of the program `untiered` without one."""
     with ExitStack() as stack:
-        folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="corelog-tiered-", dir=options.folder))
-        cluster = TieredBrokers(Path(folder), options.binaries, SETTINGS, size)
-        if untiered:
-            cluster.programs = dict.fromkeys(cluster.ids, untiered)
-        else:
+        cluster = TieredBrokers(
+            options.folder, size, options.binaries, SETTINGS, shards=shards, program=untiered, is_temporary=True
+        )
+        if not untiered:
             spare = ",".join(map(str, cores_without_first_shard()))
             place = ["taskset", "-c", spare] if shards == 1 else ["nice", f"-n{ELSEWHERE_NICE}"]
             command = [*place, options.store, f"-window={options.window * MIB}"]
             cluster.store = stack.enter_context(distant_store.running(command))
             cluster.settings = [*SETTINGS, *cluster.store.settings(options.store_option)]
-        cluster.shards = shards
-        stack.enter_context(cluster).start(*cluster.ids)
-        machine.prepare_journals(options.binaries, cluster.servers(), cluster.processes.values())
+        machine.prepare_journals(stack.enter_context(cluster))
         yield cluster

@@ -1,0 +1,62 @@
+"""Runs the loads in tools/conformance/java that count their progress, and check their own results."""
+
+import subprocess
+import time
+from collections.abc import Callable
+from pathlib import Path
+from subprocess import PIPE
+from typing import NamedTuple
+
+from launcher import Failed, Process, until
+from rig import ROOT
+from rig.cluster import Corelog
+
+# The clients' default `transaction.timeout.ms`.
+PROGRESS_S = 60
+# A load that waits for a demoted broker's probation may take this long to tell its counts.
+COUNTS_S = 600
+
+
+class Counts(NamedTuple):
+    sent: int
+    copied: int
+    aborts: int
+
+
+class JavaLoad:
+    def __init__(self, program: str, cluster: Corelog, jars: Path, *arguments: str) -> None:
+        command = [
+            "java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData",
+            "-Dorg.slf4j.simpleLogger.showDateTime=true", "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS",
+            "-cp", f"{jars}/*", f"{ROOT}/tools/conformance/java/{program}.java", cluster.bootstrap(), *arguments,
+        ]
+        log, name = cluster.folder / f"{program}.log", f"{program}.java"
+        self._process = cluster.enter_context(Process(command, log, name=name, stdin=PIPE, stdout=PIPE))
+
+    def counts(self) -> Counts:
+        self._process.write_line("")
+        line = self._process.read_line(COUNTS_S)
+        if not line[:1].isdigit():
+            raise Failed(f"{self._process.name} has ended: {line}")
+        return Counts(*map(int, line.split()))
+
+    def wait_for_progress(self) -> None:
+        # The round after `sent` may be under way already.
+        begun = self.counts().sent + 1
+        until(f"{self._process.name} has made progress", lambda: self.counts().copied > begun, PROGRESS_S, 0.2)
+
+    def finish(self) -> str:
+        try:
+            report = self._process.communicate(timeout=2 * PROGRESS_S)[0].decode()
+        except subprocess.TimeoutExpired:
+            raise Failed("the output cannot be read to its end") from None
+        if self._process.returncode:
+            raise Failed(report)
+        return report.strip()
+
+
+def step(action: Callable[..., str], *arguments: object) -> None:
+    """Prints the line that the action returns, with the time that it took."""
+    began = time.monotonic()
+    result = action(*arguments)
+    print(f"{time.strftime('%T')} after {time.monotonic() - began:.0f} s, {result}", flush=True)
