@@ -7,28 +7,21 @@ Before version 3.23, Valgrind needs `without_io_uring.py` around this command.
 """
 
 import sys
-import tempfile
 from pathlib import Path
 
-from launcher import START, Failed, StandaloneBroker, end_by_signals, run
+sys.path.append(str(Path(__file__).resolve().parents[1] / "broker/tests"))
+from launcher import START, Failed, run_main
+from rig.cluster import Corelog
 
 
-def main(binaries: Path) -> None:
-    with tempfile.TemporaryDirectory() as folder:
-        valgrind = ["valgrind", "--quiet", "--tool=none", "--fair-sched=yes"]
-        command = [*valgrind, str(binaries / "corelog-broker"), f"--data-dir={folder}/data", "--cores=1"]
-        with StandaloneBroker(command, Path(folder, "log")) as broker:
-            corelog = [str(binaries / "corelog"), "-b", broker.addresses["native"]]
-            run([*corelog, "topic", "create", "orders"], START)
-            if "orders" not in run([*corelog, "topic", "list"], START):
-                raise Failed("the broker does not list its new topic")
-            if status := broker.stop(timeout=START):
-                raise Failed(f"the broker stopped with status {status}: {broker.logged()[-2000:]}")
+def main() -> None:
+    valgrind = ["valgrind", "--quiet", "--tool=none", "--fair-sched=yes"]
+    with Corelog(None, 1, Path(sys.argv[1]), cores="1", under=valgrind) as broker:
+        broker.corelog("topic", "create", "orders")
+        if "orders" not in broker.corelog("topic", "list"):
+            raise Failed("the broker does not list its new topic")
+        broker.stop(1, timeout=START)
 
 
 if __name__ == "__main__":
-    end_by_signals()
-    try:
-        main(Path(sys.argv[1]))
-    except Failed as why:
-        sys.exit(str(why))
+    run_main(main)

@@ -6,7 +6,6 @@ ends first, even by SIGKILL. All timeouts are in seconds.
 `corelog-harness` compiles this file in, so it imports only the standard library.
 """
 
-import json
 import os
 import re
 import select
@@ -225,34 +224,6 @@ class StandaloneBroker(Process):
                 name, address = self.read_line(timeout).split()
                 self.addresses[name] = address
         self.startup_seconds = time.monotonic() - self.started_at
-
-
-class LocalCluster(Process):
-    """A `corelog cluster start` whose brokers serve on free ports. `description` is its JSON."""
-
-    def __init__(
-        self, corelog: str | Path, flags: Command, log: Path | None = None, env: Environment = None
-    ) -> None:
-        command = [corelog, "cluster", "start", "--free-ports", "--format=json", *flags]
-        super().__init__(command, log, name="the cluster", stdout=PIPE, env=env)
-        with self._starting():
-            self.description: dict[str, Any] = json.loads(self.read_line())
-
-    def signal_broker(self, broker: int, how: int) -> None:
-        (pid,) = (it["pid"] for it in self.description["brokers"] if it["id"] == broker)
-        os.kill(pid, how)
-
-    def stop_broker(self, broker: int, how: int = signal.SIGTERM) -> None:
-        """Waits until the command has noticed the broker's exit."""
-        assert self.log, "it needs a log"
-        report, seen = f"broker {broker} has ended", len(self.logged())
-        self.signal_broker(broker, how)
-        until(report, lambda: report in self.logged()[seen:], STOP)
-
-    def start_stopped(self) -> None:
-        """Waits until all brokers serve again."""
-        self.send_signal(signal.SIGUSR1)
-        self.description = json.loads(self.read_line())
 
 
 def run(command: Command, timeout: float) -> str:

@@ -18,6 +18,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[2] / "broker/tests"))
 from interface import read_list, write_list
 from launcher import Failed
 from programs import Programs

@@ -176,7 +176,8 @@ install() {
 
 python() {
     local folder=$1 && shift
-    PYTHONPATH=$clients/$folder timeout --foreground -k 5 "$client_seconds" "$clients/venv/bin/python" "$@"
+    PYTHONPATH=$clients/$folder:$here/../../broker/tests \
+        timeout --foreground -k 5 "$client_seconds" "$clients/venv/bin/python" "$@"
 }
 
 node() {

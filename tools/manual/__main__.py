@@ -6,8 +6,9 @@ import sys
 import time
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[2] / "broker/tests"))
 import links
-from launcher import Failed, end_by_signals
+from launcher import Failed, run_main
 from page import Page
 from session import ROOT, Session
 from steps import Guide, guides
@@ -49,7 +50,7 @@ def run_guides(paths: list[Path], programs: Path, clients: Path, verbose: bool) 
     return not failures
 
 
-def main() -> bool:
+def main() -> int:
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
     parser = argparse.ArgumentParser(prog="tools/manual", description=__doc__)
     commands = parser.add_subparsers(dest="command", required=True)
@@ -66,13 +67,10 @@ def main() -> bool:
     run.add_argument("-v", "--verbose", action="store_true", help="print commands and their output")
     options = parser.parse_args()
     if options.command == "links":
-        return check_pages()
+        return not check_pages()
     pages = options.pages or guides(ROOT)
-    return run_guides(pages, options.programs.resolve(), options.clients.resolve(), options.verbose)
+    programs, clients = options.programs.resolve(), options.clients.resolve()
+    return not run_guides(pages, programs, clients, options.verbose)
 
 
-end_by_signals()
-try:
-    sys.exit(0 if main() else 1)
-except (Failed, OSError) as error:
-    sys.exit(str(error))
+run_main(main, OSError)

@@ -1,10 +1,12 @@
 """The checks of the manual fail where a page is wrong."""
 
 import os
+import sys
 import tempfile
 import unittest
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[2] / "broker/tests"))
 import links
 from launcher import Failed
 from page import Page

@@ -8,17 +8,18 @@ usage: python3 tools/conformance/compare --corelog BINARY --kafka FOLDER_OF_JARS
 import argparse
 import re
 import sys
-import tempfile
 import time
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[3] / "broker/tests"))
 import brokers
 import codec
 import differences
 import requests
 import share_groups
 import transactions
-from launcher import START, Failed, end_by_signals
+from launcher import START, run_main
+from rig.script import absolute
 
 NEAR_MS = 3_600_000
 CONCURRENT_TRANSACTIONS = 51
@@ -137,22 +138,14 @@ def compare(path, kafka, corelog):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--corelog", required=True, type=lambda it: Path(it).resolve())
-    parser.add_argument("--kafka", required=True, type=lambda it: Path(it).resolve())
+    parser.add_argument("--corelog", required=True, type=absolute)
+    parser.add_argument("--kafka", required=True, type=absolute)
     parser.add_argument("--all", action="store_true")
     options = parser.parse_args()
     jar = next(options.kafka.glob("kafka-clients-*.jar"))
     schemas = codec.Schemas(jar)
-    end_by_signals()
-    try:
-        with (
-            tempfile.TemporaryDirectory(prefix="compare-") as folder,
-            brokers.kafka(options.kafka, Path(folder, "kafka")) as kafka,
-            brokers.corelog(options.corelog, Path(folder, "corelog")) as corelog,
-        ):
-            transcripts = ask_both([kafka, corelog], schemas)
-    except Failed as why:
-        sys.exit(str(why))
+    with brokers.kafka(options.kafka) as kafka, brokers.corelog(options.corelog) as corelog:
+        transcripts = ask_both([kafka, corelog], schemas)
     return tell(*transcripts, options.all)
 
 
@@ -191,4 +184,4 @@ def tell(kafka, corelog, show_all):
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_main(main)

@@ -3,62 +3,38 @@
 import socket
 import struct
 from contextlib import contextmanager
-from pathlib import Path
 from typing import NamedTuple
 
-from launcher import START, Process, StandaloneBroker, free_ports, run
+from rig.cluster import Corelog
+from rig.kafka import ONE_NODE, SHARE_GROUPS_ON_ONE_NODE, Kafka
+from rig.wire import host_and_port
 
 # Both brokers have these, so that the steps of share groups reach their limits soon.
 SHARE_SETTINGS = ["group.share.max.share.sessions=20", "group.share.max.size=20", "group.share.min.record.lock.duration.ms=1000",
                   "group.share.heartbeat.interval.ms=500", "group.share.min.heartbeat.interval.ms=500"]
+SMALL_TOPICS = ["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"]
 
 
 class Broker(NamedTuple):
     """A process that speaks Kafka's protocol at `address`."""
 
     name: str
-    address: tuple[str, int]
+    address: str
 
 
 @contextmanager
-def corelog(binary, folder):
-    folder.mkdir()
-    command = [binary, "--data-dir", folder / "data", "--cores", "1",
-               "--set", "journal.file.bytes=4MiB", "--set", "num.partitions=1", "--set", "offsets.topic.num.partitions=1",
-               "--set", "transaction.state.log.num.partitions=1", *(f"--set={it}" for it in SHARE_SETTINGS)]
-    with StandaloneBroker(command, folder / "log") as process:
-        host, port = process.addresses["kafka"].rsplit(":", 1)
-        yield Broker("corelog", (host, int(port)))
+def corelog(program):
+    settings = ["journal.file.bytes=4MiB", "num.partitions=1", *SMALL_TOPICS, *SHARE_SETTINGS]
+    with Corelog(None, 1, program.parent, settings, cores="1", program=program) as cluster:
+        yield Broker("corelog", cluster.bootstrap())
 
 
 @contextmanager
-def kafka(jars, folder):
-    """A combined broker and controller, with default settings except those that a single node needs."""
-    folder.mkdir()
-    port, controller = free_ports(2)
-    properties = folder / "server.properties"
-    properties.write_text(f"""process.roles=broker,controller
-node.id=1
-controller.quorum.voters=1@127.0.0.1:{controller}
-listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}
-controller.listener.names=CONTROLLER
-log.dirs={folder / "data"}
-offsets.topic.replication.factor=1
-offsets.topic.num.partitions=1
-transaction.state.log.replication.factor=1
-transaction.state.log.min.isr=1
-transaction.state.log.num.partitions=1
-group.initial.rebalance.delay.ms=0
-share.coordinator.state.topic.replication.factor=1
-share.coordinator.state.topic.min.isr=1
-share.coordinator.state.topic.num.partitions=1
-""" + "\n".join(SHARE_SETTINGS))
-    java = ["java", "-Xmx512m", "-cp", f"{Path(jars)}/*"]
-    run([*java, "kafka.tools.StorageTool", "format", "-t", "4L6g3nShT-eMCtK--X86sw", "-c", properties], START)
-    address = "127.0.0.1", port
-    with Process([*java, "kafka.Kafka", properties], folder / "log", name="kafka", cwd=folder) as process:
-        process.wait_until_ready(lambda: socket.create_connection(address, timeout=5)).close()
-        yield Broker("kafka", address)
+def kafka(jars):
+    """With default settings, except those that a single node needs."""
+    settings = [*ONE_NODE, *SHARE_GROUPS_ON_ONE_NODE, *SMALL_TOPICS, *SHARE_SETTINGS]
+    with Kafka(None, 1, jars, settings, java=["java", "-Xmx512m"]) as cluster:
+        yield Broker("kafka", cluster.bootstrap())
 
 
 class Connection:
@@ -66,7 +42,7 @@ class Connection:
 
     def __init__(self, broker, schemas):
         self.schemas = schemas
-        self.socket = socket.create_connection(broker.address, timeout=30)
+        self.socket = socket.create_connection(host_and_port(broker.address), timeout=30)
         self.answers = self.socket.makefile("rb")
         self.correlation = 0
 

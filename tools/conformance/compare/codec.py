@@ -4,7 +4,6 @@ import json
 import re
 import struct
 import zipfile
-import zlib
 
 
 class Versions:
@@ -250,48 +249,6 @@ class Schemas:
                     continue
                 kinds = self.requests if spec["type"] == "request" else self.responses
                 kinds[re.sub("(Request|Response)$", "", spec["name"])] = Message(spec)
-
-
-def varint(value):
-    """A signed number of any size, in zigzag."""
-    writer = Writer()
-    writer.unsigned((value << 1) ^ (value >> 63))
-    return writer.bytes()
-
-
-def crc32c(data):
-    crc = 0xFFFFFFFF
-    for byte in data:
-        crc = CRC_TABLE[(crc ^ byte) & 0xFF] ^ crc >> 8
-    return crc ^ 0xFFFFFFFF
-
-
-def _crc_table():
-    table = []
-    for byte in range(256):
-        for _ in range(8):
-            byte = byte >> 1 ^ (0x82F63B78 if byte & 1 else 0)
-        table.append(byte)
-    return table
-
-
-CRC_TABLE = _crc_table()
-
-
-def batch(records, timestamp, codec="none", producer=(-1, -1, -1), attributes=0):
-    """A record batch of keys and values."""
-    body = b""
-    for delta, (key, value) in enumerate(records):
-        record = b"\0" + varint(0) + varint(delta)
-        for part in (key, value):
-            record += varint(-1) if part is None else varint(len(part)) + part
-        record += varint(0)
-        body += varint(len(record)) + record
-    if codec == "gzip":
-        compressor = zlib.compressobj(wbits=31)
-        body, attributes = compressor.compress(body) + compressor.flush(), attributes | 1
-    covered = struct.pack(">hiqqqhii", attributes, len(records) - 1, timestamp, timestamp, *producer, len(records)) + body
-    return struct.pack(">qiibI", 0, 9 + len(covered), -1, 2, crc32c(covered)) + covered
 
 
 def without_own(records):

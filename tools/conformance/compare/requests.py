@@ -2,7 +2,7 @@
 
 import time
 
-from codec import batch
+from rig.wire import record_batch as batch
 
 # The same for both brokers, so that they store the same bytes.
 NOW = int(time.time() * 1000)

@@ -3,8 +3,8 @@
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from codec import batch
 from requests import MISSING, NOW, topic
+from rig.wire import record_batch as batch
 from transactions import Producer
 
 Message = dict[str, Any]

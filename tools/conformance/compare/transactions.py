@@ -1,7 +1,7 @@
 """Transactions, step by step, in both protocols. Each producer has an id and a topic of its own."""
 
-from codec import batch
 from requests import NOW, topic
+from rig.wire import record_batch as batch
 
 TRANSACTIONAL = 0x10
 # Versions of Produce, EndTxn and TxnOffsetCommit by protocol; 2 is that of KIP-890.

@@ -14,8 +14,8 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from subprocess import TimeoutExpired
 
+sys.path.append(str(Path(__file__).resolve().parents[3] / "broker/tests"))
 from confluent_kafka import KafkaException
 
 from changes import changes_are_followed
@@ -24,13 +24,13 @@ from drill import clusters_fail_over_and_return
 from epochs import consumers_follow_a_switched_address
 from faults import faults_stop_only_their_topics, mistakes_are_reported
 from kafka_cluster import JAVA, Kafka
-from launcher import START, Failed, end_by_signals, run
+from launcher import START, Failed, run, run_main
 from load import groups_move_under_load
 from move import Move
+from rig.kafka import POM, download_jars
 from streams import a_streams_job_moves
 
-SOURCES = Path(__file__).resolve().parents[1] / "java"
-INSTALL_SECONDS = 1800
+SOURCES = POM.parent
 # These share one Kafka broker. Each has the number of its target's brokers.
 SCENARIOS = {
     "changes": (changes_are_followed, 1),
@@ -85,7 +85,7 @@ class Suite:
         try:
             with ExitStack() as stack:
                 scenario(stack, directory)
-        except (Failed, KafkaException, TimeoutExpired):
+        except (Failed, KafkaException):
             self.has_failed = True
             print(f"FAIL {name}\n{traceback.format_exc()}", flush=True)
             for log in directory.glob("copier.log"):
@@ -95,15 +95,11 @@ class Suite:
 
     def _install(self, major: int) -> Path:
         """Shares its directories with `clients.sh`."""
-        pom, jars = SOURCES / "pom.xml", self._clients / f"kafka-{major}"
-        if not (jars / ".done").exists() or (jars / ".done").read_text() != pom.read_text():
+        jars = self._clients / f"kafka-{major}"
+        if not (jars / ".done").exists() or (jars / ".done").read_text() != POM.read_text():
             shutil.rmtree(jars, ignore_errors=True)
-            maven = ["mvn", "--batch-mode", "--quiet", "--file", str(pom), f"-P{jars.name}"]
-            run(
-                [*maven, "dependency:copy-dependencies", f"-DoutputDirectory={jars}"],
-                INSTALL_SECONDS,
-            )
-            shutil.copy(pom, jars / ".done")
+            download_jars(jars.name, jars)
+            shutil.copy(POM, jars / ".done")
         return jars
 
 
@@ -139,8 +135,4 @@ def main() -> bool:
     return suite.has_failed
 
 
-end_by_signals()
-try:
-    sys.exit(main())
-except (Failed, OSError) as error:
-    sys.exit(str(error))
+run_main(main, OSError)

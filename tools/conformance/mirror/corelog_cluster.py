@@ -6,7 +6,8 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from client import TIMEOUT, Client
-from launcher import Failed, LocalCluster
+from launcher import Failed
+from rig.local_cluster import LocalCluster
 
 SETTINGS = [
     "journal.file.bytes=4MiB",
@@ -34,11 +35,10 @@ class Corelog(Client):
         cluster = LocalCluster(self._corelog, self._flags, self._log)
         self._cluster = self._stack.enter_context(cluster)
         described, login = cluster.description, {}
-        self.program = [str(self._corelog), f"--brokers={described['native']}"]
+        self.program = cluster.corelog.command
         self.as_source = [f"--source={described['kafka']}"]
         if file := described.get("client_config"):
             self.as_source.append(f"--source-config={file}")
-            self.program.append(f"--client-config={file}")
             login = dict(it.split("=", 1) for it in Path(file).read_text().splitlines())
         super().__init__(described["kafka"], login)
 
@@ -58,10 +58,7 @@ class Corelog(Client):
         self._start()
 
     def attempt(self, *words: str) -> subprocess.CompletedProcess[str]:
-        command = [*self.program, *words]
-        return subprocess.run(
-            command, capture_output=True, text=True, timeout=2 * TIMEOUT, check=False
-        )
+        return self._cluster.corelog.attempt(*words, timeout=2 * TIMEOUT)
 
     def command(self, *words: str, fails_with: str = "") -> str:
         ended = self.attempt(*words)

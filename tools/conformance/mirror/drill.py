@@ -3,10 +3,11 @@
 import itertools
 import json
 import signal
-import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
+from threading import Event
 from typing import Any
 
 from confluent_kafka import KafkaException
@@ -14,10 +15,13 @@ from confluent_kafka import KafkaException
 from client import TIMEOUT, equal, eventually
 from corelog_cluster import Corelog
 from launcher import Failed, Process, until
+from rig.background import Background
 
 TOPICS = "orders", "invoices", "jobs"
 PARTITIONS = 4
 ROUNDS = 2
+
+Work = Callable[[Corelog, Event], None]
 
 
 class Applications:
@@ -27,24 +31,15 @@ class Applications:
         self.acknowledged: dict[str, set[bytes]] = {it: set() for it in TOPICS}
         self.done_jobs: set[bytes] = set()
         self._numbers = itertools.count()
-        self._stopping = threading.Event()
         self._cluster_is_lost = False
         self._errors: list[Exception] = []
 
     @contextmanager
     def running(self, cluster: Corelog, *, produces: bool = True) -> Iterator[None]:
-        self._stopping.clear()
         self._cluster_is_lost = False
         works = [self._bill, self._work, *([self._produce] if produces else [])]
-        threads = [threading.Thread(target=self._run, args=(it, cluster)) for it in works]
-        for thread in threads:
-            thread.start()
-        try:
+        with Background(*(partial(self._run, it, cluster) for it in works)):
             yield
-        finally:
-            self._stopping.set()
-            for thread in threads:
-                thread.join()
         equal("the applications' errors", self._errors, [])
 
     def expect_errors(self) -> None:
@@ -59,20 +54,20 @@ class Applications:
             TIMEOUT,
         )
 
-    def _run(self, work: Callable[[Corelog], None], cluster: Corelog) -> None:
+    def _run(self, work: Work, cluster: Corelog, stopping: Event) -> None:
         try:
-            work(cluster)
+            work(cluster, stopping)
         except (KafkaException, Failed) as error:
             if not self._cluster_is_lost:
                 self._errors.append(error)
 
-    def _produce(self, cluster: Corelog) -> None:
+    def _produce(self, cluster: Corelog, stopping: Event) -> None:
         def delivered(error: object, record: Any) -> None:
             if not error:
                 self.acknowledged[record.topic()].add(record.value())
 
         producer = cluster.producer()
-        while not self._stopping.wait(0.005):
+        while not stopping.wait(0.005):
             for topic in "orders", "jobs":
                 value = str(next(self._numbers))
                 producer.produce(topic, value, key=value, on_delivery=delivered)
@@ -80,12 +75,12 @@ class Applications:
         producer.flush(1 if self._cluster_is_lost else TIMEOUT)
         producer.purge()
 
-    def _bill(self, cluster: Corelog) -> None:
+    def _bill(self, cluster: Corelog, stopping: Event) -> None:
         producer = cluster.producer(transactional_id="billing", transaction_timeout_ms=20_000)
         producer.init_transactions(TIMEOUT)
         with cluster.consumer("billing", session_timeout_ms=10_000) as consumer:
             consumer.subscribe(["orders"])
-            while not self._stopping.is_set():
+            while not stopping.is_set():
                 if not (orders := [it for it in consumer.consume(50, 0.1) if not it.error()]):
                     continue
                 # An order that is billed again after a failover gets another invoice.
@@ -99,10 +94,10 @@ class Applications:
                 producer.commit_transaction(15)
                 self.acknowledged["invoices"].update(invoices)
 
-    def _work(self, cluster: Corelog) -> None:
+    def _work(self, cluster: Corelog, stopping: Event) -> None:
         worker = cluster.share_consumer("workers")
         worker.subscribe(["jobs"])
-        while not self._stopping.is_set():
+        while not stopping.is_set():
             self.done_jobs.update(it.value() for it in worker.poll(0.1) if not it.error())
         worker.close()
 

@@ -4,9 +4,10 @@ import signal
 from contextlib import ExitStack
 from pathlib import Path
 
+import rig.kafka
 from client import Client
-from launcher import START, Process, free_ports, run, until
-from proxy import Proxy
+from launcher import START, Process, free_ports, until
+from rig.proxy import Proxy
 
 JAVA = ["java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
 RETENTION_HOURS = 8760
@@ -27,86 +28,68 @@ class Kafka(Client):
         brokers: int = 1,
         certificates: Path | None = None,
     ) -> None:
-        directory.mkdir()
-        self.major = int(jars.name.removeprefix("kafka-"))
-        self._stack, self._directory = stack, directory
-        self._java = [*JAVA, "-cp", f"{jars}/*"]
-        self._processes: dict[int, Process] = {}
-        self.proxy = stack.enter_context(Proxy())
-        ports = iter(free_ports(4 * brokers))
-        self._listeners = {
-            node: {
-                it: f"127.0.0.1:{next(ports)}"
-                for it in ("DIRECT", "PROXIED", "SECURED", "CONTROLLER")
-            }
-            for node in range(1, brokers + 1)
-        }
-        self.proxied = self._listeners[1]["PROXIED"]
+        self.major, self.proxy = int(jars.name.removeprefix("kafka-")), Proxy()
+        stack.callback(self.proxy.close)
+        self._nodes = Nodes(directory, brokers, jars, self.proxy.address, certificates)
+        self.proxied = self._nodes.listeners[1]["PROXIED"]
+        self.secured = ",".join(it["SECURED"] for it in self._nodes.listeners.values())
         self.proxy.switch(self.proxied)
-        self.secured = ",".join(it["SECURED"] for it in self._listeners.values())
-        if self.major == 2:
-            self._start_zookeeper()
-        for node in self._listeners:
-            file = write_properties(
-                directory / f"{node}.properties", self._settings_of(node, certificates)
-            )
-            if self.major > 2:
-                run(
-                    [
-                        *self._java,
-                        "kafka.tools.StorageTool",
-                        "format",
-                        "-t",
-                        "A" * 20 + "Qg",
-                        "-c",
-                        file,
-                    ],
-                    START,
-                )
-        self.start(*self._listeners)
-        super().__init__(",".join(it["DIRECT"] for it in self._listeners.values()))
+        super().__init__(stack.enter_context(self._nodes).bootstrap())
 
     def start(self, *nodes: int) -> None:
-        for node in nodes:
-            command = [*self._java, "kafka.Kafka", f"{self._directory}/{node}.properties"]
-            process = Process(command, self._directory / f"{node}.log", name="Kafka")
-            self._processes[node] = self._stack.enter_context(process)
-        for node in nodes:
-            self._processes[node].wait_for_log(r"Kafka Server started|KafkaServer id=\d\] started")
+        self._nodes.start(*nodes)
 
     def stop(self, node: int, how: int = signal.SIGTERM) -> None:
-        self._processes[node].stop(how, START)
-        if self.major == 2 and how == signal.SIGKILL:
-            until("ZooKeeper notices", lambda: "Expiring session" in self._zookeeper.logged())
+        self._nodes.processes.pop(node).stop(how, START)
+        if (zookeeper := self._nodes.zookeeper) and how == signal.SIGKILL:
+            until("ZooKeeper notices", lambda: "Expiring session" in zookeeper.logged())
 
     def first_segment(self, topic: str) -> Path:
-        return self._directory / f"1/{topic}-0/{0:020}.log"
+        return self._nodes.data_dir(1) / f"{topic}-0/{0:020}.log"
 
-    def _start_zookeeper(self) -> None:
-        host, port = self._listeners[1]["CONTROLLER"].split(":")
+
+class Nodes(rig.kafka.Kafka):
+    ready = r"Kafka Server started|KafkaServer id=\d\] started"
+
+    def __init__(
+        self, folder: Path, size: int, jars: Path, proxy: str, certificates: Path | None
+    ) -> None:
+        super().__init__(folder, size, jars, java=JAVA)
+        self._proxy, self._certificates = proxy, certificates
+        ports, names = iter(free_ports(4 * size)), ("DIRECT", "PROXIED", "SECURED", "CONTROLLER")
+        self.listeners = {
+            node: {it: f"127.0.0.1:{next(ports)}" for it in names} for node in self.ids
+        }
+        self.kafka = {node: it["DIRECT"] for node, it in self.listeners.items()}
+        self.zookeeper = self._start_zookeeper() if jars.name == "kafka-2" else None
+
+    def format(self, broker: int) -> None:
+        if not self.zookeeper:
+            super().format(broker)
+
+    def _start_zookeeper(self) -> Process:
+        host, port = self.listeners[1]["CONTROLLER"].split(":")
         file = write_properties(
-            self._directory / "zookeeper.properties",
+            self.folder / "zookeeper.properties",
             {
-                "dataDir": self._directory / "zookeeper",
+                "dataDir": self.folder / "zookeeper",
                 "clientPortAddress": host,
                 "clientPort": port,
                 "admin.enableServer": "false",
             },
         )
-        command = [*self._java, "org.apache.zookeeper.server.ZooKeeperServerMain", str(file)]
-        self._zookeeper = self._stack.enter_context(
-            Process(command, self._directory / "zookeeper.log")
-        )
-        self._zookeeper.wait_for_log("binding to port")
+        command = [*self.java, "org.apache.zookeeper.server.ZooKeeperServerMain", str(file)]
+        zookeeper = self.enter_context(Process(command, self.folder / "zookeeper.log"))
+        zookeeper.wait_for_log("binding to port")
+        return zookeeper
 
-    def _settings_of(self, node: int, certificates: Path | None) -> dict[str, object]:
-        listeners, replicas = dict(self._listeners[node]), len(self._listeners)
-        advertised = listeners | ({"PROXIED": self.proxy.address} if node == 1 else {})
+    def properties(self, node: int) -> list[str]:
+        listeners, replicas = dict(self.listeners[node]), len(self.listeners)
+        advertised = listeners | ({"PROXIED": self._proxy} if node == 1 else {})
         del advertised["CONTROLLER"]
         protocols = dict.fromkeys(listeners, "PLAINTEXT")
         settings: dict[str, object] = {
             "broker.id": node,
-            "log.dirs": self._directory / str(node),
             "inter.broker.listener.name": "DIRECT",
             "log.retention.hours": RETENTION_HOURS,
             "log.cleaner.backoff.ms": 500,
@@ -120,12 +103,12 @@ class Kafka(Client):
             "transaction.state.log.replication.factor": replicas,
             "transaction.state.log.min.isr": min(2, replicas),
         }
-        if self.major == 2:
+        if self.zookeeper:
             settings["zookeeper.connect"] = listeners.pop("CONTROLLER")
             # A killed broker can register again only after this time.
             settings["zookeeper.session.timeout.ms"] = 6000
         else:
-            voters = (f"{voter}@{it['CONTROLLER']}" for voter, it in self._listeners.items())
+            voters = (f"{voter}@{it['CONTROLLER']}" for voter, it in self.listeners.items())
             settings |= {
                 "node.id": node,
                 "process.roles": "broker,controller",
@@ -135,7 +118,7 @@ class Kafka(Client):
                 "controller.quorum.fetch.timeout.ms": 6000,
                 "initial.broker.registration.timeout.ms": START * 1000,
             }
-        if certificates:
+        if certificates := self._certificates:
             protocols["SECURED"] = "SASL_SSL"
             settings |= {
                 "ssl.keystore.type": "PEM",
@@ -146,11 +129,12 @@ class Kafka(Client):
                 "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
                 "super.users": "User:ANONYMOUS",
             }
-        return settings | {
+        settings |= {
             "listeners": ",".join(map("://".join, listeners.items())),
             "advertised.listeners": ",".join(map("://".join, advertised.items())),
             "listener.security.protocol.map": ",".join(map(":".join, protocols.items())),
         }
+        return [f"{name}={value}" for name, value in settings.items()]
 
 
 def write_properties(file: Path, settings: dict[str, object]) -> Path:

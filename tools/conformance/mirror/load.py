@@ -2,9 +2,6 @@
 
 import random
 import signal
-from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from functools import partial
 from itertools import product
 from threading import Event
@@ -12,6 +9,7 @@ from threading import Event
 from client import TIMEOUT, Client, Record, equal, eventually
 from move import Move
 from readers import LIBRARIES
+from rig.background import Background
 
 EVENTS, TABLE = "load-events", "load-table"
 
@@ -24,16 +22,8 @@ class Load:
         self.table: dict[bytes | None, bytes | None] = {}
         self._random = random.Random(1)
 
-    @contextmanager
-    def running(self, cluster: Client) -> Iterator[None]:
-        stopping = Event()
-        with ThreadPoolExecutor() as pool:
-            writing = pool.submit(self._write, cluster, stopping)
-            try:
-                yield
-            finally:
-                stopping.set()
-                writing.result()
+    def running(self, cluster: Client) -> Background:
+        return Background(partial(self._write, cluster))
 
     def advance(self) -> None:
         goal = len(self.committed) + 500

@@ -5,7 +5,6 @@ import shutil
 import signal
 from collections import Counter, defaultdict
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 from threading import Event
@@ -21,6 +20,7 @@ from client import TIMEOUT, Client, done, equal, eventually
 from kafka_cluster import write_properties
 from launcher import Process
 from move import Move
+from rig.background import Background
 
 WORDS, COUNTS, PASSWORD = "app-words", "app-counts", "correct-horse"
 # The copier has only the rights that the manual names, so it cannot write.
@@ -123,23 +123,15 @@ def job(move: Move, bootstrap: str, certificates: Path) -> Iterator[None]:
         process.stop(timeout=TIMEOUT)
 
 
-@contextmanager
-def sending(cluster: Client, sent: Counter[bytes]) -> Iterator[None]:
-    def send() -> None:
+def sending(cluster: Client, sent: Counter[bytes]) -> Background:
+    def send(stopping: Event) -> None:
         producer, chance = cluster.producer(), random.Random(sent.total())
         while not stopping.wait(0.5):
             words = [f"word{chance.randrange(100)}" for _ in range(50)]
             cluster.send(WORDS, words, producer)
             sent.update(it.encode() for it in words)
 
-    stopping = Event()
-    with ThreadPoolExecutor() as pool:
-        sender = pool.submit(send)
-        try:
-            yield
-        finally:
-            stopping.set()
-            sender.result()
+    return Background(send)
 
 
 def await_results(cluster: Client) -> None:

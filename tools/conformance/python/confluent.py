@@ -32,8 +32,7 @@ from confluent_kafka.admin import (
 from checks import *
 from confluent_tiered import tiered_reads
 from confluent_transactions import Confluent
-from own_broker import OwnBroker
-from own_cluster import OwnCluster
+from own_cluster import own_broker, own_cluster
 from share_guide import share_worker_of_the_manual
 from transactions import check_transactions
 
@@ -221,8 +220,8 @@ def offset_out_of_range():
 def consumer_of_empty_partitions_reads_on_after_restarts():
     """The consumer waits at the log ends. librdkafka validates its positions after each restart."""
     partitions = 50
-    with OwnBroker() as broker:
-        servers = {"bootstrap.servers": broker.address}
+    with own_broker() as broker:
+        servers = {"bootstrap.servers": broker.bootstrap()}
         creator = AdminClient(servers)
         one(creator.create_topics([NewTopic("waiting", partitions, 1)]))
         consumer = Consumer({**servers, "group.id": "waiting", "auto.offset.reset": "latest"})
@@ -237,8 +236,8 @@ def consumer_of_empty_partitions_reads_on_after_restarts():
 
         eventually(positions, "every partition is fetched")
         for how in (signal.SIGTERM, signal.SIGKILL):
-            broker.end(how)
-            broker.start()
+            broker.processes[1].stop(how)
+            broker.start(1)
             producer = Producer(servers)
             for partition in range(partitions):
                 producer.produce("waiting", how.name.encode(), partition=partition)
@@ -256,7 +255,7 @@ def goes_on_while_brokers_are_killed():
     sent, failures = [0 for _ in partitions], []
     # Keyed by offset, because a member that rejoins rereads uncommitted records.
     found = [{} for _ in partitions]
-    with OwnCluster(BROKERS) as cluster:
+    with own_cluster(BROKERS) as cluster:
         servers = {"bootstrap.servers": cluster.address, "reconnect.backoff.max.ms": 500}
         creator = AdminClient(servers)
         one(creator.create_topics([NewTopic("killed", len(partitions), REPLICAS)]))
@@ -296,7 +295,7 @@ def goes_on_through_restarts_and_drains():
     idempotence a record may be there twice."""
     partitions = 2 * BROKERS
     sent, found, errors = 0, set(), []
-    with OwnCluster(BROKERS) as cluster, ThreadPoolExecutor(1) as operator:
+    with own_cluster(BROKERS) as cluster, ThreadPoolExecutor(1) as operator:
         servers = {"bootstrap.servers": cluster.address, "reconnect.backoff.max.ms": 500}
         creator = AdminClient(servers)
         one(creator.create_topics([NewTopic("rolled", partitions, REPLICAS)]))
@@ -344,7 +343,7 @@ def goes_on_through_restarts_and_drains():
 
 def moves_the_leader_back():
     """This client elects leaders. It has no calls that reassign, or that are about the quorum."""
-    with OwnCluster(3, "auto.leader.rebalance.enable=false") as cluster:
+    with own_cluster(3, "auto.leader.rebalance.enable=false") as cluster:
         own = AdminClient({"bootstrap.servers": cluster.address, "reconnect.backoff.max.ms": 500})
         one(own.create_topics([NewTopic("moved", 1, replica_assignment=[[3, 1, 2]])]))
 

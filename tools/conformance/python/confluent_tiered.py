@@ -4,7 +4,6 @@
 Its transactions overlap in pairs, of which one aborts. The last pair begins in the store, and ends on the disk.
 """
 
-from pathlib import Path
 from typing import NamedTuple
 
 from checks import equal, eventually
@@ -17,7 +16,7 @@ from confluent_kafka import (
 )
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
-from own_broker import OwnBroker
+from own_cluster import own_broker
 
 TOPIC = "tiered"
 SETTINGS = {"remote.storage.enable": "true", "segment.bytes": "16384", "local.retention.bytes": "1"}
@@ -34,11 +33,11 @@ class Sent(NamedTuple):
 
 
 def tiered_reads() -> None:
-    with OwnBroker("log.retention.check.interval.ms=100", "transaction.state.log.num.partitions=1") as broker:
-        admin = AdminClient({"bootstrap.servers": broker.address})
+    with own_broker("log.retention.check.interval.ms=100", "transaction.state.log.num.partitions=1") as broker:
+        admin = AdminClient({"bootstrap.servers": broker.bootstrap()})
         admin.create_topics([NewTopic(TOPIC, 1, 1, config=SETTINGS)])[TOPIC].result(TIMEOUT_S)
-        sent = fill(broker.address)
-        directory = Path(broker.folder, "data/data", f"{TOPIC}-0")
+        sent = fill(broker.bootstrap())
+        directory = broker.data_dir(1) / f"data/{TOPIC}-0"
         eventually(lambda: len([*directory.glob("*.log")]) == 1, "one segment is left on the disk")
         local_start = int(next(directory.glob("*.log")).stem)
         assert sent[1 - RECORDS_OF_PAIR].offset < local_start <= sent[-2].offset, f"the disk begins at {local_start}"
@@ -48,7 +47,7 @@ def tiered_reads() -> None:
             rest = [it for it in sent if it.offset >= start]
             committed = [it for it in rest if it.commits]
             for isolation, expected in (("read_committed", committed), ("read_uncommitted", rest)):
-                found = read(broker.address, isolation, start)
+                found = read(broker.bootstrap(), isolation, start)
                 equal(found, [(it.offset, it.value) for it in expected], f"{isolation} from {start}")
 
 

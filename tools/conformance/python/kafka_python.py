@@ -10,7 +10,7 @@ from kafka.admin import ConfigResource, ConfigResourceType, NewPartitions, NewTo
 from kafka.errors import BrokerResponseError, KafkaConnectionError, KafkaError, for_code
 from kafka.structs import OffsetAndMetadata
 from kafka_interface_transactions import OfKafkaInterface
-from own_cluster import OwnCluster
+from own_cluster import own_cluster
 from transactions import check_transactions
 
 
@@ -131,7 +131,7 @@ def admin_among(cluster, brokers):
 def moves_replicas_and_the_leader():
     """Version 3 has no call that adds a voter."""
     moved = TopicPartition("moved", 0)
-    with OwnCluster(4, "auto.leader.rebalance.enable=false") as cluster:
+    with own_cluster(4, "auto.leader.rebalance.enable=false") as cluster:
         admin = KafkaAdminClient(bootstrap_servers=cluster.address)
         admin.create_topics([NewTopic("moved", replica_assignments={0: [1, 2, 3]})])
 
@@ -159,7 +159,7 @@ def moves_replicas_and_the_leader():
 
 def moves_the_leader_back():
     """Version 2 elects leaders. It has no calls that reassign, or that are about the quorum."""
-    with OwnCluster(3, "auto.leader.rebalance.enable=false") as cluster:
+    with own_cluster(3, "auto.leader.rebalance.enable=false") as cluster:
         admin = KafkaAdminClient(bootstrap_servers=cluster.address)
         admin.create_topics([NewTopic("moved", -1, -1, replica_assignments={0: [1, 2, 3]})])
 

@@ -2,13 +2,13 @@
 
 import json
 import os
-import socket
 import struct
 import subprocess
 import tempfile
 import time
 
 from checks import *
+from rig.wire import CREATE_TOPICS, Connection, array, string
 
 KCAT = os.environ["KCAT"]
 # What kcat prints of a record: offset, key's length, key, value's length, value, headers, timestamp.
@@ -26,19 +26,11 @@ def kcat(*arguments, stdin=b"", fails=False):
 
 def new_topic(what, partitions=1):
     """Creates a topic with CreateTopics of version 2, which is simple to write by hand."""
-    def text(value):
-        return struct.pack(">h", len(value)) + value.encode()
-
     name = unique(what)
-    body = struct.pack(">i", 1) + text(name) + struct.pack(">ihiiib", partitions, 1, 0, 0, 20_000, False)
-    request = struct.pack(">hhi", 19, 2, 1) + text("checks") + body
-    host, port = BOOTSTRAP.rsplit(":", 1)
-    with socket.create_connection((host, int(port)), timeout=20) as connection:
-        connection.sendall(struct.pack(">i", len(request)) + request)
-        with connection.makefile("rb") as answers:
-            answer = answers.read(struct.unpack(">i", answers.read(4))[0])
-    # Correlation id, throttle time, one topic: its name, its error code.
-    (error,) = struct.unpack_from(">h", answer, 4 + 4 + 4 + 2 + len(name))
+    body = array([string(name)]) + struct.pack(">ihiiib", partitions, 1, 0, 0, 20_000, False)
+    with Connection(BOOTSTRAP, timeout=20) as connection:
+        # Throttle time, one topic: its name, its error code.
+        (error,) = connection.call(CREATE_TOPICS, 2, body).take(f"8x{len(string(name))}xh")
     equal(error, 0, "error code of CreateTopics")
     return name
 

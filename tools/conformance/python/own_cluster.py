@@ -1,30 +1,28 @@
-"""A dedicated cluster, for checks that kill brokers. The other checks share one."""
+"""Dedicated brokers, for checks that restart or kill them. The other checks share theirs."""
 
 import os
-import shutil
-import subprocess
 import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
-from launcher import LocalCluster
+from rig.cluster import Corelog
+from rig.local_cluster import LocalCluster
+
+SMALL_JOURNAL = "journal.file.bytes=4MiB"
 
 
-class OwnCluster(LocalCluster):
-    """A context manager that stops the processes and deletes their data on exit."""
+def own_broker(*settings: str) -> Corelog:
+    program = Path(os.environ["BROKER"])
+    return Corelog(None, 1, program.parent, [SMALL_JOURNAL, *settings], cores="1", program=program)
 
-    def __init__(self, brokers, *settings):
-        self.folder = Path(tempfile.mkdtemp(prefix="own-cluster-"))
+
+@contextmanager
+def own_cluster(brokers: int, *settings: str) -> Iterator[LocalCluster]:
+    with tempfile.TemporaryDirectory(prefix="own-cluster-", ignore_cleanup_errors=True) as folder:
         flags = [
-            f"--brokers={brokers}", f"--data-dir={self.folder}/data", "--cores=1", "--program", os.environ["BROKER"],
-            *(f"--set={it}" for it in ("journal.file.bytes=4MiB", "offsets.topic.num.partitions=3", *settings)),
+            f"--brokers={brokers}", f"--data-dir={folder}/data", "--cores=1", "--program", os.environ["BROKER"],
+            *(f"--set={it}" for it in (SMALL_JOURNAL, "offsets.topic.num.partitions=3", *settings)),
         ]
-        super().__init__(os.environ["CORELOG"], flags, self.folder / "log")
-        self.address, self.native = self.description["kafka"], self.description["native"]
-
-    def __exit__(self, *error):
-        # Its brokers end with it.
-        self.close()
-        shutil.rmtree(self.folder, ignore_errors=True)
-
-    def corelog(self, *arguments):
-        subprocess.run([os.environ["CORELOG"], "--brokers", self.native, *arguments], check=True, stdout=subprocess.DEVNULL)
+        with LocalCluster(os.environ["CORELOG"], flags, Path(folder, "log")) as cluster:
+            yield cluster

@@ -16,8 +16,10 @@ from pathlib import Path
 from subprocess import PIPE
 from typing import NamedTuple
 
+sys.path.append(str(Path(__file__).resolve().parents[3] / "broker/tests"))
 from cases import CASES, FILES, SETUP, Case
-from launcher import LocalCluster, Process, end_by_signals, run
+from launcher import Process, run_main
+from rig.local_cluster import LocalCluster
 
 TIMEOUT_S = 120
 JAVA = ["java", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=off"]
@@ -96,14 +98,12 @@ def compare(binaries: Path, jars: Path, directory: Path) -> list[bool]:
             "DOWN": f"--bootstrap-server 127.0.0.1:{closed.getsockname()[1]}",
             "DIR": str(directory),
         }
-        native = [str(corelog), "--brokers", cluster.description["native"]]
         for line in SETUP:
-            done = run_program(corelog, native + line.split(), "value\n")
-            assert done.code == 0, done
-        member = [*native, "consume", "shared", "--group=live"]
-        run([*member, "--max-messages=1"], TIMEOUT_S)
-        with Process(member, directory / "member.log") as live:
-            live.wait_until_ready(lambda: "stable" in run([*native, "group", "list"], TIMEOUT_S))
+            cluster.corelog(*line.split(), stdin="value\n")
+        member = "consume", "shared", "--group=live"
+        cluster.corelog(*member, "--max-messages=1")
+        with Process([*cluster.corelog.command, *member], directory / "member.log") as live:
+            live.wait_until_ready(lambda: "stable" in cluster.corelog("group", "list"))
             return [agree(case, variables, jvm, corelog) for case in CASES]
 
 
@@ -112,7 +112,6 @@ def main() -> int:
     parser.add_argument("binaries", type=Path, help="the directory of corelog-broker and corelog")
     parser.add_argument("jars", type=Path, help="the directory of Kafka's jars")
     options = parser.parse_args()
-    end_by_signals()
     with tempfile.TemporaryDirectory(prefix="corelog-scripts-") as directory:
         results = compare(options.binaries.resolve(), options.jars.resolve(), Path(directory))
     print(f"{results.count(True)} passed, {results.count(False)} failed")
@@ -120,4 +119,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_main(main)

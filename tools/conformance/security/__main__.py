@@ -10,13 +10,14 @@ import sys
 import tempfile
 import traceback
 from collections.abc import Callable, Iterator
-from contextlib import closing
 from functools import partial
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[3] / "broker/tests"))
 import kafka_tools
 from clients import CLIENTS, Client
 from cluster import PASSWORD, SESSION_SECONDS, Cluster
+from launcher import Failed
 
 Check = Callable[[Cluster], str | None]
 
@@ -73,7 +74,7 @@ def checks_of(name: str, cluster: Cluster) -> Iterator[tuple[str, Check]]:
 
 def main() -> None:
     chosen = tuple(os.environ["CHECKS"].split("|"))
-    with tempfile.TemporaryDirectory() as directory, closing(Cluster(Path(directory))) as cluster:
+    with tempfile.TemporaryDirectory() as directory, Cluster(Path(directory)) as cluster:
         cluster.set_up()
         for name in *sys.argv[1:], "broker":
             for title, check in checks_of(name, cluster):
@@ -82,9 +83,10 @@ def main() -> None:
                 try:
                     detail = check(cluster)
                     print(f"ok {name} {title}" + (f" ({detail})" if detail else ""), flush=True)
-                except (AssertionError, subprocess.SubprocessError):
+                except (AssertionError, Failed, subprocess.SubprocessError):
                     traceback.print_exc()
                     print(f"FAIL {name} {title}", flush=True)
+        cluster.stop()
 
 
 main()

@@ -30,7 +30,7 @@ class Client:
     def run(self, cluster: Cluster, **changes: str) -> tuple[int, str]:
         """Returns the exit code and all output."""
         environment = os.environ | {
-            "BOOTSTRAP": cluster.bootstrap,
+            "BOOTSTRAP": cluster.address,
             "MECHANISM": "SCRAM-SHA-512",
             "LOGIN": "alice",
             "SECRET": PASSWORD,

@@ -3,14 +3,13 @@
 import base64
 import json
 import os
-import re
 import subprocess
 import time
-import urllib.request
 from collections import Counter
 from pathlib import Path
 
-from launcher import LocalCluster
+from rig.local_cluster import LocalCluster
+from rig.metrics import sums
 
 PASSWORD = "correct-horse"
 SASL = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER")
@@ -25,7 +24,7 @@ def base64url(data: bytes) -> str:
     return base64.urlsafe_b64encode(data).decode().rstrip("=")
 
 
-class Cluster:
+class Cluster(LocalCluster):
     """`alice` may use all groups, and the topics that begin with `allowed-`."""
 
     def __init__(self, directory: Path) -> None:
@@ -52,9 +51,7 @@ class Cluster:
             "--brokers", os.environ["BROKERS"], "--program", os.environ["BROKER"], f"--data-dir={directory}/cluster",
             *(f"--set={name}={value}" for name, value in settings.items()),
         ]
-        self._process = LocalCluster(os.environ["CORELOG"], flags)
-        self._started = self._process.description
-        self.bootstrap: str = self._started["kafka"]
+        super().__init__(os.environ["CORELOG"], flags)
 
     def set_up(self) -> None:
         for directory in self.certificates, self.other_certificates:
@@ -65,14 +62,6 @@ class Cluster:
         # Enough partitions for all shards to connect now: later connections count as the clients'.
         self.corelog("topic", "create", "forbidden", "--partitions=12")
 
-    def close(self) -> None:
-        with self._process:
-            self._process.stop()
-
-    def corelog(self, *arguments: str, stdin: str = "") -> str:
-        options = ["--brokers", self._started["native"], "--client-config", self._started["client_config"]]
-        return output_of(os.environ["CORELOG"], *options, *arguments, stdin=stdin).decode()
-
     def token(self, seconds_left: int) -> str:
         end = int(time.time()) + seconds_left
         claims = {"iss": "issuer", "aud": "corelog", "sub": "alice", "iat": end - 3600, "exp": end}
@@ -82,13 +71,8 @@ class Cluster:
 
     def counters(self) -> Counter[str]:
         """Summed over brokers and labels."""
-        sums: Counter[str] = Counter()
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        for ports in self.directory.glob("cluster/*/ports.json"):
-            with opener.open(f"http://{json.loads(ports.read_text())['http']}/metrics", timeout=30) as page:
-                for name, value in re.findall(r"(?m)^corelog_(\w+)_total\S* (\d+)$", page.read().decode()):
-                    sums[name] += int(value)
-        return sums
+        found = sums(*(it["http"] for it in self.description["brokers"]))
+        return Counter({name.removesuffix("_total"): int(it) for name, it in found.items() if name.endswith("_total")})
 
     def logs(self) -> str:
         return "".join(path.read_text() for path in self.directory.glob("cluster/*.log"))

@@ -6,7 +6,7 @@ from cluster import PASSWORD, Cluster, output_of
 
 def run(cluster: Cluster, tool: str, arguments: str) -> str:
     command = java("kafka-tools", f"org.apache.kafka.tools.{tool}")
-    options = ["--bootstrap-server", cluster.bootstrap, "--command-config", f"{cluster.certificates}/java.properties"]
+    options = ["--bootstrap-server", cluster.address, "--command-config", f"{cluster.certificates}/java.properties"]
     return output_of(*command, *options, *arguments.split()).decode()
 
 

@@ -3,12 +3,12 @@
 import os
 import re
 import sys
-import tempfile
 from collections.abc import Callable
 from functools import partial
 from itertools import product
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[3] / "broker/tests"))
 from cluster import Cluster
 from kills import Run
 from launcher import Command, Failed, Process, end_by_signals
@@ -39,7 +39,7 @@ def kills(client: str, cluster: Cluster) -> str:
 
 def franz_go_tests(cluster: Cluster) -> str:
     command: Command = [CLIENTS / "go/franz-go-tests", "-test.v", "-test.run=^TestShareGroup"]
-    settings = {"KGO_SEEDS": cluster.address, "KGO_LOG_LEVEL": "none"}
+    settings = {"KGO_SEEDS": cluster.bootstrap(), "KGO_LOG_LEVEL": "none"}
     with Process(command, cluster.folder / "tests.log", env=settings) as tests:
         status, printed = tests.wait_for_exit(900), tests.logged()
     results = re.findall(r"^--- (\w+): (\w+)", printed, re.MULTILINE)
@@ -52,7 +52,7 @@ def franz_go_tests(cluster: Cluster) -> str:
 def check(client: str, name: str, body: Callable[[Cluster], str]) -> None:
     if not name.startswith(tuple(os.environ["CHECKS"].split("|"))):
         return
-    with tempfile.TemporaryDirectory() as folder, Cluster(Path(folder)) as cluster:
+    with Cluster() as cluster:
         try:
             print(f"ok {client} {name} ({body(cluster)})", flush=True)
         except Failed as why:

@@ -6,7 +6,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from cluster import Cluster
-from launcher import Command, Failed, Process, last_line, until
+from launcher import Command, Failed, Process, until
 from ledger import Ledger
 
 GROUP, DEAD_LETTERS = "workers", "dlq.jobs"
@@ -28,7 +28,7 @@ class Run(ExitStack):
     def __init__(self, cluster: Cluster, program: Command, modes: Sequence[Sequence[str]]) -> None:
         super().__init__()
         self.cluster, self.ledger, self.produced = cluster, Ledger(), 0
-        self.commands = [[*program, cluster.address, GROUP, ",".join(TOPICS), *it] for it in modes]
+        self.commands = [[*program, cluster.bootstrap(), GROUP, ",".join(TOPICS), *it] for it in modes]
         self.workers: dict[int, Process] = {}
         self.reports: list[Path] = []
 
@@ -56,7 +56,7 @@ class Run(ExitStack):
             return len(self.cluster.describe("group", GROUP)[0]["members"]) >= len(self.workers)
 
         self.wait("all workers have joined", have_joined, step=0.5)
-        self.cluster.wait_until_in_sync(*TOPICS, DEAD_LETTERS)
+        self.cluster.wait_until_in_sync()
         brokers = {
             "leader": self.cluster.describe("topic", "narrow")[0]["partitions"][0]["leader"],
             "coordinator": self.cluster.describe("group", GROUP)[0]["coordinator_broker"],
@@ -81,7 +81,7 @@ class Run(ExitStack):
         while self.workers:
             self.workers.popitem()[1].close()
         self.cluster.kill_and_restart()
-        self.cluster.wait_until_in_sync(*TOPICS, DEAD_LETTERS)
+        self.cluster.wait_until_in_sync()
         first_new, last = self.produced, Ledger()
         self.produce(1000)
         self.start_worker(0)
@@ -125,5 +125,4 @@ class Run(ExitStack):
         for report in self.reports:
             self.ledger.read(report)
         for worker in self.workers.values():
-            if worker.poll() is not None:
-                raise Failed(f"{worker.name} has ended: {last_line(worker.logged())}")
+            worker.expect_running()

@@ -14,6 +14,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[3] / "broker/tests"))
 import chart
 from chart_mirror import check_mirror
 from checks import run

@@ -12,8 +12,9 @@ from threading import Lock, Thread
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
-from checks import require, run
+from checks import run
 from deployment import Deployment
+from launcher import require
 from network import GATEWAY
 
 NAMESPACE = "streams"

@@ -4,10 +4,10 @@ import shutil
 from pathlib import Path
 
 import chart
-from checks import require, run
+from checks import run
 from container import Host
 from helm_upgrades import Release
-from launcher import StandaloneBroker, until
+from launcher import StandaloneBroker, require, until
 from network import GATEWAY, set_resolver
 
 SOURCE, RECORDS = f"{GATEWAY}:19092", "one\ntwo\n"

@@ -4,14 +4,9 @@ import shlex
 import subprocess
 from collections.abc import Iterable
 
-from launcher import Failed
+from launcher import require
 
 TIMEOUT_S = 180
-
-
-def require(condition: object, otherwise: str) -> None:
-    if not condition:
-        raise Failed(otherwise)
 
 
 def require_known(keys: Iterable[str], known: str) -> None:

@@ -8,10 +8,12 @@ from typing import Any
 
 import yaml
 
-from checks import require, require_known, run
+from checks import require_known, run
 from container import MEMLOCK_BYTES, Container, Host, Probe, Spec
 from deployment import Deployment
-from network import Address, forward, serve_names
+from launcher import require
+from network import serve_names
+from rig.proxy import Address, Proxy
 
 
 class Compose(Deployment):
@@ -80,7 +82,7 @@ class Compose(Deployment):
             address = self._resolve(name)
             return (address, port) if address else None
 
-        forward(("127.0.0.1", published), target)
+        Proxy(("127.0.0.1", published), target)
 
 
 def seconds(duration: str) -> int:

@@ -3,17 +3,17 @@
 import shlex
 import shutil
 import time
-import urllib.request
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from threading import Event, Thread
 
 import seccomp
-from checks import TIMEOUT_S, require, run
+from checks import run
 from image import Image
-from launcher import Process
+from launcher import Process, require
 from network import GATEWAY, Network
+from rig.metrics import scrape
 
 # systemd's default, which a container runtime passes on to pods.
 MEMLOCK_BYTES = 8 << 20
@@ -125,10 +125,7 @@ class Container:
 
     def check_io_engine(self) -> None:
         """The shipped profile gives io_uring, and the default one epoll."""
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        with opener.open(f"http://{self.address}:9191/metrics", timeout=TIMEOUT_S) as response:
-            lines = response.read().decode().splitlines()
-        found = {float(it.split()[1]) for it in lines if it.startswith("corelog_shard_uses_epoll")}
+        found = set(scrape(f"{self.address}:9191", "shard_uses_epoll").values())
         expected = 0 if self.spec.seccomp_profile else 1
         require(found == {expected}, f"{self.spec.name} has corelog_shard_uses_epoll {found}")
 

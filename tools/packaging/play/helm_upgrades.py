@@ -10,13 +10,15 @@ from urllib.parse import urlsplit
 import chart
 import s3_server
 from api_server import Object
-from checks import TIMEOUT_S, require, run
+from checks import TIMEOUT_S, run
 from container import Host
 from kubernetes import LOAD_BALANCER_ADDRESS, HookFailed, Kubernetes
-from launcher import until
-from load import FORMAT, PARTITIONS, TOPIC, Load
-from network import GATEWAY, forward, set_resolver
+from launcher import require, until
+from load import PARTITIONS, TOPIC, Load
+from network import GATEWAY, set_resolver
 from pods import RESOLVER_OPTIONS
+from rig.proxy import Proxy
+from rig.verified_load import FORMAT
 
 # The first release that has a chart.
 RELEASED = "71c8515"
@@ -69,7 +71,7 @@ class Release:
         read = (TOPIC, "-e", "-f", FORMAT, "-b")
         load.compare(run("kcat", "-F", self._login, "-qC", "-t", *read, kafka))
         load.compare(run(*corelog, self._login, "consume", *read, native))
-        print(f"ok: clients outside read the {len(load.acknowledged)} records by both protocols")
+        print(f"ok: clients outside read the {load.count()} records by both protocols")
         tls = ("-Xsecurity.protocol=SSL", f"-Xssl.ca.location={Path(self._login).parent}/ca.pem")
         for command in (("kcat", "-Lm3", "-b", kafka), (corelog[0], "topic", "list", "-b", native)):
             for attempt in (command, command + tls):
@@ -120,7 +122,7 @@ def check_scaling(host: Host) -> None:
 
 
 def values_for_scaling(host: Host, store: s3_server.Server, login: Path) -> Object:
-    forward((GATEWAY, STORE_PORT), lambda: (s3_server.HOST, urlsplit(store.endpoint).port or 0))
+    Proxy((GATEWAY, STORE_PORT), lambda: (s3_server.HOST, urlsplit(store.endpoint).port or 0))
     options = (
         f"endpoint=http://{GATEWAY}:{STORE_PORT}\nallow_http=true\nregion={s3_server.REGION}\n"
         f"access_key_id={store.access_key_id}\nsecret_access_key={store.secret_access_key}\n"

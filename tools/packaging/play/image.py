@@ -9,7 +9,8 @@ import shutil
 import signal
 from pathlib import Path
 
-from checks import require, require_known, run
+from checks import require_known, run
+from launcher import require
 
 AUTHORITIES = "etc/ssl/certs/ca-certificates.crt"
 

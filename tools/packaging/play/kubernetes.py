@@ -14,12 +14,13 @@ from pathlib import Path
 import yaml
 
 from api_server import ACCOUNT, ApiServer, Kinds, Object
-from checks import require, require_known
+from checks import require_known
 from container import Container, Host, Spec
 from deployment import Deployment
-from launcher import Failed, Process, until
-from network import GATEWAY, Address, forward, serve_names
+from launcher import Failed, Process, require, until
+from network import GATEWAY, serve_names
 from pods import DOMAIN, RESOLVER_OPTIONS, PodTemplate
+from rig.proxy import Address, Proxy
 
 # CoreDNS as kubeadm configures it.
 DNS_CACHE_S = 30
@@ -112,7 +113,7 @@ class Kubernetes(Deployment):
             if (address := address_of(service, port))
         }
         for address in self._routes.keys() - self._bound:
-            forward(address, functools.partial(self._route, address))
+            Proxy(address, functools.partial(self._route, address))
             self._bound.add(address)
 
     def _validate(self) -> None:

@@ -4,8 +4,9 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from checks import TIMEOUT_S, require
+from checks import TIMEOUT_S
 from container import Container, Host, Spec
+from launcher import require
 
 OWN, KAFKA, CONFIG = "/var/lib/corelog", "/var/lib/kafka/data", "/mnt/shared/config"
 # The files of each volume, by its mount point.

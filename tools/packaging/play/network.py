@@ -1,4 +1,4 @@
-"""A bridge with a network namespace for each container, its name server, and port forwarding.
+"""A bridge with a network namespace for each container, and its name server.
 
 The calling process is the host. It must have network and mount namespaces of its own.
 """
@@ -15,8 +15,6 @@ from threading import Thread
 from checks import run
 
 GATEWAY = "10.77.0.1"
-
-Address = tuple[str, int]
 
 
 class Network:
@@ -90,32 +88,3 @@ def serve_names(resolve: Callable[[str], str | None], cache_s: float) -> None:
                 server.sendto(respond(query), sender)
 
     Thread(target=serve, daemon=True).start()
-
-
-def forward(source: Address, target: Callable[[], Address | None]) -> None:
-    """Relays each connection to the target of that moment, as a published port or a Service does."""
-    server = socket.create_server(source)
-
-    def copy(reader: socket.socket, writer: socket.socket) -> None:
-        with contextlib.suppress(OSError):
-            writer.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            while data := reader.recv(1 << 16):
-                writer.sendall(data)
-        with contextlib.suppress(OSError):
-            writer.shutdown(socket.SHUT_RDWR)
-
-    def relay(client: socket.socket) -> None:
-        with client, contextlib.suppress(OSError):
-            if address := target():
-                with socket.create_connection(address, timeout=1) as upstream:
-                    upstream.settimeout(None)
-                    responses = Thread(target=copy, args=(upstream, client), daemon=True)
-                    responses.start()
-                    copy(client, upstream)
-                    responses.join()
-
-    def accept() -> None:
-        while True:
-            Thread(target=relay, args=(server.accept()[0],), daemon=True).start()
-
-    Thread(target=accept, daemon=True).start()

@@ -8,8 +8,9 @@ from pathlib import Path
 
 import seccomp
 from api_server import NAMESPACE, Object
-from checks import require, require_known
+from checks import require_known
 from container import Container, Host, Probe, Spec
+from launcher import require
 from network import GATEWAY
 
 DOMAIN = f"{NAMESPACE}.svc.cluster.local"

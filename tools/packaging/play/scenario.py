@@ -7,11 +7,12 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from checks import require, run
+from checks import run
 from deployment import Deployment
 from kubernetes import Kubernetes
-from launcher import until
-from load import FORMAT, PARTITIONS, TOPIC, Load
+from launcher import require, until
+from load import PARTITIONS, TOPIC, Load
+from rig.verified_load import FORMAT
 
 # Long enough for a broker to look for the others in vain.
 START_GAP_S = 2
@@ -60,7 +61,7 @@ class Scenario:
         self._load.stop()
         self._compare_through_every_listener()
         self._compare_every_replica()
-        print(f"ok: every listener and replica has the {len(self._load.acknowledged)} records")
+        print(f"ok: every listener and replica has the {self._load.count()} records")
         for name in self._names:
             self._deployment.remove(name)
 

@@ -8,7 +8,8 @@ import struct
 import tempfile
 from pathlib import Path
 
-from checks import require, require_known
+from checks import require_known
+from launcher import require
 
 SHIPPED = Path(__file__).resolve().parents[1] / "seccomp.json"
 # Of seccomp.h.

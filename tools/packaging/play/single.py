@@ -5,10 +5,11 @@ import secrets
 import subprocess
 
 import seccomp
-from checks import require, run
+from checks import run
 from container import Container, Host, Spec
-from launcher import until
-from network import forward, serve_names
+from launcher import require, until
+from network import serve_names
+from rig.proxy import Proxy
 
 # The variables of org.testcontainers.kafka.KafkaContainer, and of testcontainers_modules::kafka::apache.
 COMMON = {
@@ -169,7 +170,7 @@ def expect_advertised(bootstrap: str, expected: str) -> None:
 
 def use(container: Container, port: int) -> None:
     """A transaction and a group, only through the published port: a Mac has no other route."""
-    forward(("127.0.0.1", port), lambda: (container.address, 9092))
+    Proxy(("127.0.0.1", port), lambda: (container.address, 9092))
     address = f"localhost:{port}"
     expect_advertised(address, address)
     run("sh", "-c", f"echo one | kcat -b {address} -P -t tried -X transactional.id=tried")

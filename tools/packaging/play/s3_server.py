@@ -1,1 +1,0 @@
-../../../broker/tests/s3_server.py
