@@ -8,7 +8,6 @@ pub mod logging;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
-use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -44,20 +43,22 @@ pub fn is_broker_thread(name: &str) -> bool {
     name.starts_with("shard-") || name == "control"
 }
 
-/// Runs a broker from a configuration file until `stop`, logging as `corelog-broker` does.
-pub fn serve_node<T>(file: &Path, stop: &Receiver<T>) -> Result<()> {
+/// Runs a broker from a configuration file until `await_stop` returns, logging as `corelog-broker`
+/// does.
+pub fn serve_node(file: &Path, await_stop: fn()) -> Result<()> {
     let name = file.display().to_string();
     let text = std::fs::read_to_string(file).with_context(|| format!("cannot read {name}"))?;
     let mut layers = ConfigLayers::new();
     layers.file(&name, &text)?;
     corelog_telemetry::logging::start();
-    let is_stopped = || stop.try_recv().is_ok();
+    let waiting = std::thread::spawn(await_stop);
+    let is_stopped = || waiting.is_finished();
     let Some(broker) =
         Broker::start_reporting(layers.build()?, version(), &is_stopped, &|_, _| {})?
     else {
         return Ok(());
     };
-    stop.recv().context("nobody listens for signals")?;
+    let _stopped = waiting.join();
     Ok(broker.stop()?)
 }
 

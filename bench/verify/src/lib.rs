@@ -7,6 +7,7 @@
 //! | file | holds |
 //! |---|---|
 //! | `options`, `plan` | the flags, and their validation |
+//! | `process` | the child processes |
 //! | `broker` | the killable broker process |
 //! | `load` | producers |
 //! | `members`, `churn` | consumers and membership changes |
@@ -29,6 +30,7 @@ mod members;
 mod options;
 mod outcome;
 mod plan;
+mod process;
 mod processed;
 mod replicated;
 mod report;
@@ -140,9 +142,7 @@ impl Run {
 
 /// Runs a broker if this process is a verification's child. Otherwise returns `None`.
 pub fn serve_if_called() -> Option<ExitCode> {
-    broker::serve_if_called()
-        .or_else(cluster::serve_if_called)
-        .or_else(streams::serve_if_called)
+    broker::serve_if_called().or_else(process::serve_if_called)
 }
 
 /// Runs the verification that the options ask for.
@@ -279,7 +279,7 @@ async fn verify(
         report.retries += metrics.retries;
     }
     let groups = churning.await.context("the churn panicked")?;
-    ensure!(!interrupt::requested(), "interrupted: nothing was verified");
+    ensure_not_interrupted()?;
 
     let ends = ends(&run).await?;
     let caught_up = catch_up(&run, &ends).await;
@@ -471,6 +471,11 @@ async fn read_log(run: &Run, ends: &[usize]) -> Result<u64> {
         read += records.len();
     }
     Ok(read as u64)
+}
+
+fn ensure_not_interrupted() -> Result<()> {
+    ensure!(!interrupt::requested(), "interrupted: nothing was verified");
+    Ok(())
 }
 
 /// A record's partition and offset.

@@ -61,7 +61,7 @@ pub struct ClusterArgs {
     #[arg(long, requires = "cluster", conflicts_with = "brokers", value_name = "SECONDS", value_parser = seconds::<1, 3600>)]
     pub fill_every: Option<u64>,
 
-    /// Do a rolling restart (SIGTERM), waiting this long after each broker is ready
+    /// Do a rolling restart with clean stops, waiting this long after each broker is ready
     #[arg(long, requires = "cluster", conflicts_with = "brokers", value_name = "SECONDS", value_parser = seconds::<1, 3600>)]
     pub restart_every: Option<u64>,
 

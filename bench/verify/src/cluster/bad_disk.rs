@@ -68,7 +68,7 @@ impl Cluster {
         &self.nodes[place.expect("less than a length")]
     }
 
-    /// By SIGTERM or SIGKILL.
+    /// Cleanly, or by SIGKILL.
     async fn stop_bad_broker(&self, random: &mut StdRng) -> Result<MutexGuard<'_, Node>> {
         if self.is_fragile() {
             self.wait_until_in_sync().await?;
@@ -78,9 +78,8 @@ impl Cluster {
             self.note(&format!("kill of [{}]", node.id));
             node.kill().await?;
         } else {
-            node.wait_until_it_listens().await?;
             self.note(&format!("stop of {}", node.id));
-            node.signal(libc::SIGTERM)?;
+            node.process()?.stop()?;
         }
         node.wait().await?;
         Ok(node)

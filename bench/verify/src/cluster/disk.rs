@@ -3,7 +3,7 @@
 //! The mounts are in a private namespace, so they disappear however the run ends.
 
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader};
+use std::io::{self, BufRead, BufReader};
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,6 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use rustix::fs::{FallocateFlags, fallocate};
-
-use super::kernel;
 
 const BLOCK: u64 = 4096;
 
@@ -26,8 +24,12 @@ pub(crate) struct MountNamespace(());
 
 impl MountNamespace {
     pub(super) fn enter() -> Result<Self> {
-        kernel::unshare_mounts()
-            .context("--stall-every and --fill-every mount file systems: run them as root")?;
+        #[expect(unsafe_code, reason = "the standard library lacks this call")]
+        // SAFETY: unshare(2) touches no memory of ours, and with this flag no file descriptor.
+        if unsafe { libc::unshare(libc::CLONE_NEWNS) } != 0 {
+            return Err(io::Error::last_os_error())
+                .context("--stall-every and --fill-every mount file systems: run them as root");
+        }
         run(Command::new("mount").args(["--make-rprivate", "/"]))?;
         Ok(Self(()))
     }

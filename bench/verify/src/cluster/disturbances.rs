@@ -11,6 +11,7 @@ use futures_util::future::try_join_all;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
+use rustix::process::Signal;
 use tokio::sync::MutexGuard;
 
 use super::network::{Link, LinkFault};
@@ -151,9 +152,9 @@ impl Cluster {
 
     async fn pause(&self, random: &mut StdRng) -> Result<()> {
         let mut node = self.any_node(random).await;
-        node.signal(libc::SIGSTOP)?;
+        node.process()?.signal(Signal::STOP)?;
         self.last(random, &format!("pause of {}", node.id)).await;
-        node.signal(libc::SIGCONT)
+        node.process()?.signal(Signal::CONT)
     }
 
     async fn cut(&self, random: &mut StdRng) {
@@ -212,10 +213,8 @@ impl Cluster {
     async fn restart(&self, place: usize) -> Result<()> {
         let mut node = self.nodes[place].lock().await;
         let (id, http) = (node.id, node.http());
-        // A broker that has just started has no signal handler yet.
-        node.wait_until_it_listens().await?;
         self.note(&format!("stop of {id}"));
-        node.signal(libc::SIGTERM)?;
+        node.process()?.stop()?;
         node.wait().await?;
         self.note(&format!("start of {id}"));
         node.start(&self.network)?;

@@ -7,7 +7,7 @@
 //! | file | holds |
 //! |---|---|
 //! | `plan` | the validated arguments |
-//! | `node` | a broker's process |
+//! | `node` | one broker, across its restarts |
 //! | `network`, `disk` | the links between brokers, and their file systems |
 //! | `disturbances` | kills, pauses, network faults, stalled and full disks, restarts and drains |
 //! | `bad_disk`, `damage` | corruption and rollback of one broker's data directory |
@@ -19,7 +19,6 @@ mod compacted;
 mod damage;
 mod disk;
 mod disturbances;
-pub(super) mod kernel;
 mod network;
 mod node;
 mod plan;
@@ -53,7 +52,6 @@ use replicas::Replicas;
 use tiered::{RemoteStore, TieredReport};
 
 pub(crate) use disk::MountNamespace;
-pub(crate) use node::serve_if_called;
 pub(crate) use plan::{ClusterPlan, Disturbance};
 pub(crate) use tiered::{SEEK_INTERVAL, tiered_topic_configs};
 
@@ -266,7 +264,7 @@ impl Cluster {
         let mut nodes = Vec::new();
         for node in &self.nodes {
             let mut node = node.lock().await;
-            node.signal(libc::SIGTERM)?;
+            node.process()?.stop()?;
             nodes.push(node);
         }
         for node in &mut nodes {

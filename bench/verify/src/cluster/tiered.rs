@@ -11,13 +11,13 @@ use corelog_embedded::broker_metrics::Samples;
 use corelog_harness::S3Server;
 use corelog_testbed::quantity::Thousands;
 use rand::rngs::StdRng;
+use rustix::process::{Pid, Signal, kill_process};
 use serde::Serialize;
 use tokio::task::spawn_blocking;
 
-use super::{Cluster, kernel};
+use super::Cluster;
 use crate::VerifyPlan;
 use crate::faults::{FaultKind, Faults};
-use libc::c_int;
 
 /// How long the reader of old records reads before it goes to other offsets.
 pub(crate) const SEEK_INTERVAL: Duration = Duration::from_secs(2);
@@ -121,19 +121,19 @@ impl RemoteStore {
         Ok(())
     }
 
-    fn signal(&self, signal: c_int) -> Result<()> {
+    fn signal(&self, signal: Signal) -> Result<()> {
         self.ensure_alive()?;
-        let sent = kernel::signal_process(self.server.pid, signal);
-        sent.context("cannot send the S3 server a signal")
+        let pid = Pid::from_raw(self.server.pid.try_into()?).context("the S3 server's pid")?;
+        kill_process(pid, signal).context("cannot send the S3 server a signal")
     }
 }
 
 impl Cluster {
     pub(super) async fn pause_store(&self, random: &mut StdRng) -> Result<()> {
         let store = self.store.as_ref().context("no store")?;
-        store.signal(libc::SIGSTOP)?;
+        store.signal(Signal::STOP)?;
         self.last(random, "pause of the store").await;
-        store.signal(libc::SIGCONT)
+        store.signal(Signal::CONT)
     }
 
     /// Call between the load and the final read. Waits until all of `topic` is uploaded, and for a

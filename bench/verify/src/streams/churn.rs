@@ -9,6 +9,7 @@ use anyhow::{Context, Result};
 use corelog_client::{Admin, PartitionIndex, Producer, ProducerRecord};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use rustix::process::Signal;
 use serde::Serialize;
 use tokio::time::sleep;
 
@@ -107,7 +108,7 @@ impl<'a> Churn<'a> {
         loop {
             self.instances
                 .iter_mut()
-                .try_for_each(Instance::ensure_alive)?;
+                .try_for_each(|it| it.process.ensure_alive())?;
             if let Ok(done) = tokio::time::timeout(CHECK_INTERVAL, &mut work).await {
                 return done;
             }
@@ -132,7 +133,7 @@ impl<'a> Churn<'a> {
                 let producer = producer.context("cannot open a transaction in a changelog")?;
                 sleep(MOMENT).await;
                 for instance in &mut self.instances {
-                    instance.kill()?;
+                    instance.kill().await?;
                     instance.start_again()?;
                 }
                 sleep(2 * MOMENT).await;
@@ -151,12 +152,12 @@ impl<'a> Churn<'a> {
                 sleep(ABSENCE.saturating_sub(MOMENT)).await;
             }
             InstanceFault::Zombie => {
-                instance.signal(libc::SIGSTOP)?;
+                instance.process.signal(Signal::STOP)?;
                 sleep(ABSENCE).await;
-                instance.signal(libc::SIGCONT)?;
+                instance.process.signal(Signal::CONT)?;
             }
             InstanceFault::Kill => {
-                instance.kill()?;
+                instance.kill().await?;
                 instance.start_again()?;
             }
             InstanceFault::Leave => {
@@ -165,7 +166,7 @@ impl<'a> Churn<'a> {
                 instance.start_again()?;
             }
             InstanceFault::Replace => {
-                instance.kill()?;
+                instance.kill().await?;
                 if instance.state_dir.exists() {
                     std::fs::remove_dir_all(&instance.state_dir)
                         .context("cannot remove a state directory")?;

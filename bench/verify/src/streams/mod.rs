@@ -28,7 +28,7 @@ use std::cell::Cell;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use corelog_client::{ClientConfig, Timestamp};
 use corelog_testbed::interrupt;
 use corelog_testbed::payload::Epoch;
@@ -45,7 +45,7 @@ use model::Model;
 use reader::Reader;
 use report::StreamsReport;
 
-pub(crate) use instance::serve_if_called;
+pub(crate) use instance::serve;
 
 /// The group's session timeout.
 const SESSION: Duration = Duration::from_secs(3);
@@ -140,9 +140,4 @@ fn client_config(servers: &str) -> ClientConfig {
         .set("retry.backoff.max.ms", 200)
         .set("reconnect.backoff.ms", 20)
         .set("reconnect.backoff.max.ms", 200)
-}
-
-fn ensure_not_interrupted() -> Result<()> {
-    ensure!(!interrupt::requested(), "interrupted: nothing was verified");
-    Ok(())
 }

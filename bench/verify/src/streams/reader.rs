@@ -7,11 +7,11 @@ use corelog_client::{
     Admin, ClientConfig, Consumer, ConsumerRecord, PartitionIndex, TopicPartition,
 };
 
+use super::PROGRESS_TIMEOUT;
 use super::application::OUTPUTS;
 use super::model::{Results, Row};
-use super::{PROGRESS_TIMEOUT, ensure_not_interrupted};
-use crate::CHECK_INTERVAL;
 use crate::faults::{FaultKind, Faults};
+use crate::{CHECK_INTERVAL, ensure_not_interrupted};
 
 pub(super) struct Reader {
     consumer: Consumer,

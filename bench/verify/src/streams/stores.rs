@@ -8,11 +8,11 @@ use anyhow::{Context, Result};
 use corelog_streams::{Streams, TaskState, Timestamp};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
+use super::PROGRESS_TIMEOUT;
 use super::application::{self, COUNTS, LAST_NUMBER, NUMBERED};
 use super::model::{Model, Stored};
-use super::{PROGRESS_TIMEOUT, ensure_not_interrupted};
-use crate::CHECK_INTERVAL;
 use crate::faults::{FaultKind, Faults};
+use crate::{CHECK_INTERVAL, ensure_not_interrupted};
 
 /// How long the stores may differ: the closing events have no result that shows them processed.
 const SETTLING: Duration = Duration::from_secs(15);
