@@ -7,7 +7,7 @@
 //! | file | holds |
 //! |---|---|
 //! | `options`, `plan` | the flags, and their validation |
-//! | `process` | the child processes |
+//! | `process`, `port` | the child processes, and their ports |
 //! | `broker` | the killable broker process |
 //! | `load` | producers |
 //! | `members`, `churn` | consumers and membership changes |
@@ -30,6 +30,7 @@ mod members;
 mod options;
 mod outcome;
 mod plan;
+mod port;
 mod process;
 mod processed;
 mod replicated;

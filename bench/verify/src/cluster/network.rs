@@ -11,28 +11,27 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use bytes::{Bytes, BytesMut};
 use corelog_collections::InsertAll;
 use corelog_protocol::native::peers::{PeerHello, PeerMessage};
 use corelog_protocol::native::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
 use corelog_testbed::security::{ProxyTls, proxy_tls};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
+
+use crate::port::{Listener, Port};
 
 /// The socket read buffer size.
 const READ_BYTES: usize = 64 << 10;
 /// Reads that one direction of a connection holds; then the sender waits.
 const READS_HELD: usize = 64;
-const BACKLOG: u32 = 1024;
-/// Backoff after a failed accept.
-const PAUSE: Duration = Duration::from_millis(10);
 
 /// A fault on the traffic from one broker to another, whichever side connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,32 +55,6 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
 #[derive(Default)]
 pub(super) struct Network(watch::Sender<LinkFaults>);
 
-/// Takes connections until it is closed or dropped.
-pub(super) struct Proxy(JoinHandle<()>);
-
-/// A loopback port that stays reserved while nothing listens on it.
-pub(super) struct Port {
-    pub(super) address: SocketAddr,
-    _reserved: TcpSocket,
-}
-
-impl Port {
-    pub(super) fn reserve() -> Result<Self> {
-        let socket = bound((Ipv4Addr::LOCALHOST, 0).into()).context("cannot reserve a port")?;
-        Ok(Self {
-            address: socket.local_addr().context("cannot tell the port")?,
-            _reserved: socket,
-        })
-    }
-}
-
-fn bound(address: SocketAddr) -> io::Result<TcpSocket> {
-    let socket = TcpSocket::new_v4()?;
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    Ok(socket)
-}
-
 impl Network {
     /// Applies the fault to `links` and clears it from all others.
     pub(super) fn inject_fault(&self, links: &[Link], fault: LinkFault) {
@@ -93,51 +66,13 @@ impl Network {
         self.0.send_replace(LinkFaults::new());
     }
 
-    /// Forwards connections from `port` to broker `id`.
-    pub(super) fn proxy(&self, port: &Port, id: i32, broker: SocketAddr) -> Result<Proxy> {
-        let listener = bound(port.address).and_then(|socket| socket.listen(BACKLOG));
-        let listener = listener.context("a proxy cannot listen")?;
-        let accepting = accept(listener, id, broker, proxy_tls()?, self.0.subscribe());
-        Ok(Proxy(tokio::spawn(accepting)))
-    }
-}
-
-impl Proxy {
-    /// Returns once the port refuses connections. Established connections stay open.
-    pub(super) async fn close(mut self) {
-        self.0.abort();
-        let _cancelled = (&mut self.0).await;
-    }
-}
-
-impl Drop for Proxy {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
-async fn accept(
-    listener: TcpListener,
-    id: i32,
-    broker: SocketAddr,
-    tls: Option<ProxyTls>,
-    link_faults: watch::Receiver<LinkFaults>,
-) {
-    loop {
-        match listener.accept().await {
+    /// Forwards connections from `port` to broker `id`. They stay open when the listener closes.
+    pub(super) fn proxy(&self, port: &Port, id: i32, broker: SocketAddr) -> Result<Listener> {
+        let (tls, link_faults) = (proxy_tls()?, self.0.subscribe());
+        port.listen(move |caller| {
             // Brokers are killed: an error only ends the connection.
-            Ok((caller, _)) => drop(tokio::spawn(relay(
-                caller,
-                id,
-                broker,
-                tls.clone(),
-                link_faults.clone(),
-            ))),
-            Err(error) => {
-                tracing::warn!(%error, "a proxy cannot accept a connection");
-                tokio::time::sleep(PAUSE).await;
-            }
-        }
+            tokio::spawn(relay(caller, id, broker, tls.clone(), link_faults.clone()));
+        })
     }
 }
 

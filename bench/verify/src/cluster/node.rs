@@ -9,14 +9,15 @@ use corelog_embedded::broker_metrics;
 use rustix::process::Signal;
 
 use super::disk::Disk;
-use super::network::{Network, Port, Proxy};
+use super::network::Network;
+use crate::port::{Listener, Port};
 use crate::process::Process;
 
 pub(super) struct Node {
     pub(super) id: i32,
     /// Declared before `disk`, so that it is dropped first.
     process: Option<Process>,
-    proxy: Option<Proxy>,
+    proxy: Option<Listener>,
     pub(super) disk: Option<Disk>,
     /// The parent of the broker's data. Its configuration and log files are next to it.
     pub(super) folder: PathBuf,

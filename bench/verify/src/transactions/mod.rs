@@ -49,6 +49,7 @@ use tokio::task::JoinHandle;
 
 use super::broker::{BrokerProcess, Setup};
 use super::faults::{FaultKind, Faults};
+use super::port::Port;
 use super::{CHECK_INTERVAL, VerifyPlan};
 use history::{History, Number, Pass};
 use proxy::Proxy;
@@ -186,15 +187,16 @@ pub(crate) fn run(plan: VerifyPlan) -> Result<TransactionsReport> {
         return on_cluster::run(&plan, cluster, scratch, &progress);
     }
     let runtime = super::runtime(&plan)?;
-    let proxy = runtime.block_on(Proxy::start())?;
+    let port = Port::reserve()?;
     let broker = BrokerProcess::start(Setup {
         folder: scratch.join("broker"),
         cores: plan.cores.broker.clone(),
         session: TIMEOUT,
-        advertised_port: proxy.address().port(),
+        advertised_port: port.address.port(),
     })?;
-    proxy.lead_to(broker.servers().parse().context("the broker's address")?);
-    let run = Run::new(plan, proxy.address().to_string(), Some(proxy))?;
+    let address = broker.servers().parse().context("the broker's address")?;
+    let proxy = runtime.block_on(async { Proxy::start(&port, address) })?;
+    let run = Run::new(plan, port.address.to_string(), Some(proxy))?;
     run.with_faults_so_far(runtime.block_on(verify(&run, broker, &progress)))?;
     Ok(TransactionsReport::of(&run, None, began.elapsed()))
 }

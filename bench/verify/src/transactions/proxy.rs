@@ -9,33 +9,31 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use bytes::{Bytes, BytesMut};
 use corelog_protocol::native::{ApiKey, FRAME_HEADER_BYTES, FrameHeader, FrameKind, FrameLimits};
 use serde::Serialize;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::JoinSet;
 
 use super::lock;
+use crate::port::{Listener, Port};
 
 /// How long the broker's answer to a late request is waited for.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Backoff after a failed accept.
-const PAUSE: Duration = Duration::from_millis(10);
 /// The minimum buffer capacity for a socket read.
 const READ_BYTES: usize = 16 << 10;
 
 /// Ends with all its connections when it is dropped.
 pub(super) struct Proxy {
-    address: SocketAddr,
     shared: Arc<Shared>,
-    accepting: AbortHandle,
+    _listener: Listener,
 }
 
 /// The fault to inject into the next request of one API.
@@ -58,32 +56,21 @@ pub(crate) struct DelayedRequestStats {
 
 #[derive(Default)]
 struct Shared {
-    broker: OnceLock<SocketAddr>,
     traps: Mutex<BTreeMap<ApiKey, Trap>>,
     late: Mutex<BTreeMap<ApiKey, DelayedRequestStats>>,
 }
 
 impl Proxy {
-    /// Listens on a free port, which the broker must advertise. Closes all connections until the
-    /// broker's address is set.
-    pub(super) async fn start() -> Result<Self> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
-        let listener = listener.context("the proxy cannot listen")?;
+    /// The broker must advertise `port`.
+    pub(super) fn start(port: &Port, broker: SocketAddr) -> Result<Self> {
         let shared = Arc::new(Shared::default());
-        Ok(Self {
-            address: listener.local_addr().context("the proxy's port")?,
-            accepting: tokio::spawn(accept(listener, Arc::clone(&shared))).abort_handle(),
-            shared,
-        })
-    }
-
-    pub(super) fn address(&self) -> SocketAddr {
-        self.address
-    }
-
-    pub(super) fn lead_to(&self, broker: SocketAddr) {
-        let first = self.shared.broker.set(broker);
-        first.expect("a proxy has one broker");
+        let (of_connections, mut connections) = (Arc::clone(&shared), JoinSet::new());
+        let _listener = port.listen(move |client| {
+            connections.spawn(relay(client, broker, Arc::clone(&of_connections)));
+            // Clients crash and the broker is killed: either side's error only ends the connection.
+            while connections.try_join_next().is_some() {}
+        })?;
+        Ok(Self { shared, _listener })
     }
 
     /// For the next request of this API, on any connection. It replaces a trap that has caught
@@ -101,38 +88,12 @@ impl Proxy {
     }
 }
 
-impl Drop for Proxy {
-    fn drop(&mut self) {
-        self.accepting.abort();
-    }
-}
-
-async fn accept(listener: TcpListener, shared: Arc<Shared>) {
-    let mut connections = JoinSet::new();
-    loop {
-        match listener.accept().await {
-            Ok((client, _)) => {
-                let shared = Arc::clone(&shared);
-                // Clients crash and the broker is killed: either side's error only ends the
-                // connection.
-                connections.spawn(async move { relay(client, &shared).await.is_ok() });
-            }
-            Err(error) => {
-                tracing::warn!(%error, "the proxy cannot accept a connection");
-                tokio::time::sleep(PAUSE).await;
-            }
-        }
-        while connections.try_join_next().is_some() {}
-    }
-}
-
-async fn relay(client: TcpStream, shared: &Shared) -> io::Result<()> {
-    let address = shared.broker.get().ok_or(io::ErrorKind::NotConnected)?;
-    let (mut responses, mut to_broker) = split(TcpStream::connect(address).await?)?;
+async fn relay(client: TcpStream, broker: SocketAddr, shared: Arc<Shared>) -> io::Result<()> {
+    let (mut responses, mut to_broker) = split(TcpStream::connect(broker).await?)?;
     let (requests, to_client) = split(client)?;
     // Both own their half of the client's side, which is closed when one of them ends.
     let (api, request, trap) = tokio::select! {
-        caught = pass_requests(requests, &mut to_broker, shared) => caught?,
+        caught = pass_requests(requests, &mut to_broker, &shared) => caught?,
         ended = forward_responses(&mut responses, to_client) => return ended,
     };
     lock(&shared.late).entry(api).or_default().held += 1;

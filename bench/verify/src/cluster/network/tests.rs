@@ -1,5 +1,9 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::net::Ipv4Addr;
+
+use tokio::net::TcpListener;
+
 use super::*;
 
 /// The first frame of a connection between brokers.
@@ -8,7 +12,7 @@ const GREETING: &[u8] = include_bytes!("../../../../../protocol/tests/fixtures/p
 struct Fixture {
     network: Network,
     port: Port,
-    proxy: Proxy,
+    proxy: Listener,
     /// The ends of one connection, and the link from the one to the other.
     caller: TcpStream,
     called: TcpStream,

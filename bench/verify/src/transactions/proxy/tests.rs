@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use tokio::net::TcpListener;
+
 use super::*;
 
 const AT_ONCE: Trap = Trap {
@@ -17,10 +19,10 @@ fn frame(kind: FrameKind, api: ApiKey, correlation_id: u32) -> Vec<u8> {
 
 /// The proxy, and a connection through it: the client's end and the broker's.
 async fn connected() -> (Proxy, TcpStream, TcpStream) {
-    let broker = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let proxy = Proxy::start().await.unwrap();
-    proxy.lead_to(broker.local_addr().unwrap());
-    let client = TcpStream::connect(proxy.address()).await.unwrap();
+    let broker = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = Port::reserve().unwrap();
+    let proxy = Proxy::start(&port, broker.local_addr().unwrap()).unwrap();
+    let client = TcpStream::connect(port.address).await.unwrap();
     (proxy, client, broker.accept().await.unwrap().0)
 }
 
