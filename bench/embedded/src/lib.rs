@@ -66,16 +66,8 @@ pub fn serve_node(file: &Path, await_stop: fn()) -> Result<()> {
 pub struct Options {
     pub data_dir: PathBuf,
     pub cores: Vec<usize>,
-    /// 0 picks a free port.
-    pub port: u16,
     /// Enables the Kafka listener.
     pub serves_kafka: bool,
-    /// The advertised port, or 0 for the listening port.
-    pub advertised_port: u16,
-    /// Overrides the group session timeout.
-    pub session: Option<Duration>,
-    /// Overrides the log cleaner's backoff.
-    pub cleaner_backoff: Option<Duration>,
     /// Checks retention every second, and frees segments in the default steps.
     pub needs_retention: bool,
 }
@@ -85,11 +77,7 @@ impl Options {
         Self {
             data_dir,
             cores,
-            port: 0,
             serves_kafka: false,
-            advertised_port: 0,
-            session: None,
-            cleaner_backoff: None,
             needs_retention: false,
         }
     }
@@ -118,8 +106,7 @@ impl Embedded {
         layers.file("--secure", &security::broker_settings())?;
         let mut config = BrokerConfig {
             data_dir: options.data_dir,
-            listen: ListenAddress::new("127.0.0.1", options.port),
-            advertised_port: options.advertised_port,
+            listen: ListenAddress::new("127.0.0.1", 0),
             kafka_listen: options
                 .serves_kafka
                 .then(|| ListenAddress::new("127.0.0.1", 0)),
@@ -134,15 +121,6 @@ impl Embedded {
             config.log_retention_check_interval = Duration::from_secs(1);
             config.log_segment_delete_step_bytes =
                 BrokerConfig::default().log_segment_delete_step_bytes;
-        }
-        if let Some(backoff) = options.cleaner_backoff {
-            config.log_cleaner_backoff = backoff;
-        }
-        if let Some(session) = options.session {
-            config.group_consumer_session_timeout = session;
-            config.group_consumer_min_session_timeout = session;
-            config.group_consumer_heartbeat_interval = session / 4;
-            config.group_consumer_min_heartbeat_interval = session / 4;
         }
         let broker =
             Broker::start(config, version()).context("cannot start the embedded broker")?;

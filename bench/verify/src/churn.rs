@@ -10,8 +10,9 @@ use rand::{Rng, SeedableRng};
 use serde::Serialize;
 use tokio::task::JoinHandle;
 
-use super::Run;
+use super::groups::Groups;
 use super::members::{self, Group, MemberControl};
+use crate::records::Run;
 
 /// How long a member may take to leave.
 const LEAVING: Duration = Duration::from_secs(60);
@@ -27,12 +28,11 @@ pub(crate) struct Churn {
 
 /// The members of one group.
 pub(super) struct Members {
-    run: Arc<Run>,
+    groups: Arc<Groups>,
     group: Group,
     random: StdRng,
     running: Vec<Member>,
     leaving: Vec<JoinHandle<Result<()>>>,
-    pub(super) churn: Churn,
 }
 
 struct Member {
@@ -40,18 +40,31 @@ struct Member {
     task: JoinHandle<Result<()>>,
 }
 
+/// Changes the members of either group until the load ends.
+pub(super) async fn run(run: &Run, groups: &mut [Members; 2]) -> Churn {
+    let (mut churn, mut random) = (Churn::default(), StdRng::seed_from_u64(run.plan.seed));
+    while let Some(every) = run.plan.churn_every {
+        let pause = every.mul_f64(random.random_range(0.5..1.5));
+        run.sleep_unless_over(pause).await;
+        if run.is_over() {
+            break;
+        }
+        groups[random.random_range(0..2)].stir(&mut churn);
+    }
+    churn
+}
+
 impl Members {
-    pub(super) fn new(run: &Arc<Run>, group: Group) -> Self {
-        let seed = run.plan.seed ^ group as u64;
+    pub(super) fn new(groups: &Arc<Groups>, group: Group) -> Self {
+        let plan = &groups.run.plan;
         let mut members = Self {
-            run: Arc::clone(run),
+            groups: Arc::clone(groups),
             group,
-            random: StdRng::seed_from_u64(seed),
+            random: StdRng::seed_from_u64(plan.seed ^ group as u64),
             running: Vec::new(),
             leaving: Vec::new(),
-            churn: Churn::default(),
         };
-        for _ in 0..run.plan.group {
+        for _ in 0..plan.group {
             members.join();
         }
         members
@@ -59,38 +72,38 @@ impl Members {
 
     fn join(&mut self) {
         let orders = Arc::new(MemberControl::default());
-        let member = members::run(Arc::clone(&self.run), self.group, Arc::clone(&orders));
+        let member = members::run(Arc::clone(&self.groups), self.group, Arc::clone(&orders));
         let task = tokio::spawn(member);
         self.running.push(Member { orders, task });
     }
 
     /// Does something to a random member, or adds one. One is always left, and there are never more
     /// than twice as many as at first.
-    pub(super) fn stir(&mut self) {
-        let count = self.running.len();
-        let (least, most) = (1.max(self.run.plan.group / 2), 2 * self.run.plan.group);
+    fn stir(&mut self, churn: &mut Churn) {
+        let (count, at_first) = (self.running.len(), self.groups.run.plan.group);
+        let (least, most) = (1.max(at_first / 2), 2 * at_first);
         let choice = self.random.random_range(0..4);
         if count <= least || (choice == 0 && count < most) {
-            self.churn.joined += 1;
+            churn.joined += 1;
             self.join();
             return;
         }
         let chosen = self.random.random_range(0..count);
         match choice {
             1 => {
-                self.churn.stalled += 1;
+                churn.stalled += 1;
                 self.running[chosen]
                     .orders
                     .stall
                     .store(true, Ordering::Relaxed);
             }
             2 => {
-                self.churn.crashed += 1;
+                churn.crashed += 1;
                 // Aborting the task simulates a crash: the member does not leave the group.
                 self.running.swap_remove(chosen).task.abort();
             }
             _ => {
-                self.churn.left += 1;
+                churn.left += 1;
                 let leaver = self.running.swap_remove(chosen);
                 leaver.orders.leave.store(true, Ordering::Relaxed);
                 self.leaving.push(leaver.task);
@@ -99,7 +112,7 @@ impl Members {
     }
 
     /// Has everybody leave.
-    pub(super) async fn end(mut self) -> Result<Churn> {
+    pub(super) async fn end(mut self) -> Result<()> {
         for member in self.running.drain(..) {
             member.orders.leave.store(true, Ordering::Relaxed);
             self.leaving.push(member.task);
@@ -110,6 +123,6 @@ impl Members {
                 .context("a consumer does not end")?
                 .context("a consumer panicked")??;
         }
-        Ok(self.churn)
+        Ok(())
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use anyhow::{Error, anyhow};
 use serde::Serialize;
 
 /// Faults of each kind that are reported in full. The rest are only counted.
@@ -128,6 +129,14 @@ impl Faults {
             *self.counts.entry(kind).or_default() += count;
         }
         self.told.extend(other.told);
+    }
+
+    /// An error produces no report, so this adds to it the faults that were found before.
+    pub(crate) fn added_to(&self, error: Error) -> Error {
+        match self.is_empty() {
+            true => error,
+            false => anyhow!("{error:#}\nUntil then:\n{self}"),
+        }
     }
 }
 

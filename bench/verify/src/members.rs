@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -11,13 +11,13 @@ use corelog_client::{
     ConsumerRecord, GroupConsumer, GroupError, Listening, Offset, Rebalance, RebalanceListener,
     SeekTo, TopicPartition,
 };
-use corelog_testbed::payload::Payloads;
 
-use super::faults::FaultKind;
-use super::{Run, index, place};
+use super::groups::Groups;
+use crate::faults::FaultKind;
+use crate::history::{RecordId, Stream};
+use crate::records::{POLL, Run};
+use crate::{index, lock, place};
 
-/// Poll timeout, which bounds how long a member takes to notice a command to leave.
-const POLL: Duration = Duration::from_millis(100);
 /// `max.poll.interval.ms` of every member.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Long enough for a stalled member to lose its partitions and resume with records that it no
@@ -54,12 +54,13 @@ pub(super) struct MemberControl {
 /// first.
 type AssignedPositions = Arc<Mutex<HashMap<i32, Option<usize>>>>;
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Reads as a member until it is told to leave.
-pub(super) async fn run(run: Arc<Run>, group: Group, orders: Arc<MemberControl>) -> Result<()> {
+pub(super) async fn run(
+    groups: Arc<Groups>,
+    group: Group,
+    orders: Arc<MemberControl>,
+) -> Result<()> {
+    let run = &groups.run;
     let config = run
         .config()
         .set("group.id", group.id())
@@ -76,19 +77,18 @@ pub(super) async fn run(run: Arc<Run>, group: Group, orders: Arc<MemberControl>)
         .context("cannot start a consumer")?;
     let held = AssignedPositions::default();
     consumer.set_rebalance_listener(Listener {
-        run: Arc::clone(&run),
+        groups: Arc::clone(&groups),
         group,
         held: Arc::clone(&held),
     });
     consumer
-        .subscribe([run.topic.as_str()])
+        .subscribe([run.plan.topic.as_str()])
         .context("cannot subscribe")?;
-    let payloads = Payloads::new(run.plan.record_size);
     while !orders.leave.load(Ordering::Relaxed) {
         let records = match consumer.poll(POLL).await {
             Ok(records) => records,
             Err(error) => {
-                note_error(&run, &error);
+                note_error(run, &error);
                 continue;
             }
         };
@@ -96,37 +96,35 @@ pub(super) async fn run(run: Arc<Run>, group: Group, orders: Arc<MemberControl>)
             tokio::time::sleep(STALL).await;
         }
         match group {
-            Group::Storing => store(&run, &payloads, &records),
+            Group::Storing => store(&groups, &records),
             Group::Committing => {
-                process(&run, &held, &records);
+                process(&groups, &held, &records);
                 // A rejected commit is not a fault: the records are processed again.
                 if !records.is_empty()
                     && let Err(error) = consumer.commit().await
                 {
-                    run.commits_refused.fetch_add(1, Ordering::Relaxed);
+                    run.counts().commits_refused += 1;
                     tracing::debug!(%error, "a commit was refused");
                 }
             }
         }
     }
     if let Err(error) = consumer.close().await {
-        note_error(&run, &error);
+        note_error(run, &error);
     }
     Ok(())
 }
 
 fn note_error(run: &Run, error: &GroupError) {
-    if error.is_retriable() {
-        run.consumer_errors.fetch_add(1, Ordering::Relaxed);
-        return;
+    match error.is_retriable() {
+        true => *run.counts().errors.entry("retriable".into()).or_default() += 1,
+        false => run.fault(FaultKind::ConsumerFailed, || error.to_string()),
     }
-    let what = || error.to_string();
-    run.faults().note(FaultKind::ConsumerFailed, what);
 }
 
-fn process(run: &Run, held: &AssignedPositions, records: &[ConsumerRecord]) {
+fn process(groups: &Groups, held: &AssignedPositions, records: &[ConsumerRecord]) {
     let mut held = lock(held);
-    let mut processed = run.processed();
+    let mut processed = lock(&groups.processed);
     for record in records {
         let (partition, offset) = place(record);
         let next = held.get_mut(&record.partition.get());
@@ -149,22 +147,23 @@ fn process(run: &Run, held: &AssignedPositions, records: &[ConsumerRecord]) {
     }
 }
 
-fn store(run: &Run, payloads: &Payloads, records: &[ConsumerRecord]) {
-    let mut store = run.store();
+fn store(groups: &Groups, records: &[ConsumerRecord]) {
+    let mut store = lock(&groups.store);
     for record in records {
         let (partition, offset) = place(record);
-        match run.stamp(payloads, record) {
-            Some((key, sequence)) => store.store(partition, offset, key, sequence),
-            None => {
-                let what = || format!("partition {partition}, offset {offset}, as delivered");
-                run.faults().note(FaultKind::Stranger, what);
-            }
+        if let Some(RecordId { stream, number }) = groups.run.id_in(record)
+            && let Stream::Key(key) = stream
+        {
+            store.store(partition, offset, key, number.into());
+        } else {
+            let what = || format!("partition {partition}, offset {offset}, as delivered");
+            groups.run.fault(FaultKind::Stranger, what);
         }
     }
 }
 
 struct Listener {
-    run: Arc<Run>,
+    groups: Arc<Groups>,
     group: Group,
     held: AssignedPositions,
 }
@@ -185,16 +184,16 @@ impl RebalanceListener for Listener {
         partitions: &'a [TopicPartition],
     ) -> Listening<'a> {
         Box::pin(async move {
-            self.run.rebalances.fetch_add(1, Ordering::Relaxed);
+            self.groups.run.counts().rebalances += 1;
             for partition in partitions {
                 lock(&self.held).insert(partition.partition.get(), None);
                 if self.group == Group::Committing {
                     continue;
                 }
-                let next = self.run.store().next(index(partition.partition));
+                let next = lock(&self.groups.store).next(index(partition.partition));
                 let at = SeekTo::Offset(Offset::new(next as i64));
                 if let Err(error) = rebalance.seek(partition, at).await {
-                    note_error(&self.run, &error);
+                    note_error(&self.groups.run, &error);
                 }
             }
         })

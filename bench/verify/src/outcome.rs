@@ -7,6 +7,12 @@ use corelog_testbed::machine;
 use serde::Serialize;
 
 use crate::Options;
+use crate::faults::Faults;
+
+/// The result of one kind of verification, as text and as JSON.
+pub(crate) trait Report: Display + Serialize {
+    fn faults(&self) -> &Faults;
+}
 
 #[derive(Debug)]
 #[non_exhaustive]
@@ -27,11 +33,7 @@ struct Json<R> {
 }
 
 impl Outcome {
-    pub(crate) fn new(
-        report: &(impl Display + Serialize),
-        is_good: bool,
-        options: &Options,
-    ) -> Result<Self> {
+    pub(crate) fn new(report: &impl Report, options: &Options) -> Result<Self> {
         let io_fallback = match options.brokers {
             Some(_) => None,
             None => machine::io_fallback(&options.data_dir),
@@ -44,7 +46,7 @@ impl Outcome {
         Ok(Self {
             text: format!("{}{report}", warning.unwrap_or_default()),
             json: json.context("cannot write JSON")?,
-            is_good,
+            is_good: report.faults().is_empty(),
         })
     }
 }

@@ -51,7 +51,10 @@ mod cluster {
 pub(crate) struct VerifyPlan {
     pub(crate) version: &'static str,
     pub(crate) brokers: Option<String>,
+    /// `None` without `--cluster`.
     pub(crate) cluster: Option<ClusterPlan>,
+    /// The topic of the `records` workload.
+    pub(crate) topic: String,
     pub(crate) acks: Acks,
     pub(crate) partitions: i32,
     pub(crate) producers: usize,
@@ -128,6 +131,7 @@ impl VerifyPlan {
             version: options.version,
             brokers: options.brokers.clone(),
             cluster,
+            topic: format!("corelog-bench-verify-{:08x}", rand::random::<u32>()),
             acks: options.acks.unwrap_or(Acks::All),
             partitions,
             producers,

@@ -9,22 +9,21 @@ use std::io;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use corelog_telemetry::printable::Printable;
 use corelog_testbed::security;
 use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal};
 
-use crate::{ensure_not_interrupted, streams};
+use crate::streams;
+use crate::waiting::Deadline;
 
 /// The first arguments of the children.
 const BROKER: &str = "--serve-node";
 const APPLICATION: &str = "--serve-streams";
 /// How long a process may take to exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(120);
-/// Poll interval while waiting for that.
-const EXIT_POLL: Duration = Duration::from_millis(2);
 /// Lines of its log that are shown of a process that has failed.
 const LAST_LINES: usize = 12;
 
@@ -96,13 +95,12 @@ impl Process {
 
     /// Waits for the end of a process that was killed, or told to stop.
     pub(crate) async fn wait(&mut self) -> Result<()> {
-        let began = Instant::now();
+        let deadline = Deadline::after(EXIT_TIMEOUT);
         let status = loop {
-            ensure_not_interrupted()?;
             match self.child.try_wait()? {
                 Some(status) => break status,
-                None if began.elapsed() > EXIT_TIMEOUT => return self.fail("does not end"),
-                None => tokio::time::sleep(EXIT_POLL).await,
+                None if deadline.pause().await? => {}
+                None => return self.fail("does not end"),
             }
         };
         match self.is_killed {
@@ -139,7 +137,7 @@ impl Drop for Process {
 
 /// Runs a broker or an application if this process is a verification's child. Otherwise returns
 /// `None`.
-pub(crate) fn serve_if_called() -> Option<ExitCode> {
+pub fn serve_if_called() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
     let call = arguments.next()?;
     let call = [BROKER, APPLICATION].into_iter().find(|it| call == *it)?;

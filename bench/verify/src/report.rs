@@ -1,37 +1,34 @@
 //! The text and JSON report of `--verify`.
 
 use std::fmt;
-use std::time::Duration;
 
-use corelog_collections::DynSort;
 use corelog_testbed::quantity::{ByteSize, Thousands};
 use serde::Serialize;
 
-use super::VerifyPlan;
 use super::churn::Churn;
-use super::faults::Faults;
+use crate::cluster::Kills;
+use crate::faults::Faults;
+use crate::outcome::Report;
 
 #[derive(Debug, Serialize)]
 pub(crate) struct VerifyReport {
     pub(crate) version: &'static str,
     /// Reproduces the timing of kills and churn.
     pub(crate) seed: u64,
-    record_bytes: usize,
-    partitions: i32,
-    producers: usize,
-    keys: usize,
-    group: usize,
+    pub(crate) record_bytes: usize,
+    pub(crate) partitions: i32,
+    pub(crate) producers: usize,
+    pub(crate) keys: usize,
+    pub(crate) group: usize,
     /// In the log, at the end.
     pub(crate) records: u64,
     pub(crate) acknowledged: u64,
     pub(crate) records_per_s: f64,
     /// Batches sent again.
     pub(crate) retries: u64,
-    kills: usize,
-    /// From a kill to the next acknowledgement, at the median and at most.
-    recovery_median_ms: Option<f64>,
-    recovery_max_ms: Option<f64>,
-    churn: Churn,
+    #[serde(flatten)]
+    pub(crate) kills: Kills,
+    pub(crate) churn: Churn,
     /// Times that a member was given partitions.
     pub(crate) rebalances: u64,
     /// Recoverable consumer errors.
@@ -45,52 +42,9 @@ pub(crate) struct VerifyReport {
     pub(crate) faults: Faults,
 }
 
-impl VerifyReport {
-    pub(super) fn new(plan: &VerifyPlan) -> Self {
-        Self {
-            version: env!("CARGO_PKG_VERSION"),
-            seed: plan.seed,
-            record_bytes: plan.record_size,
-            partitions: plan.partitions,
-            producers: plan.producers,
-            keys: plan.keys,
-            group: plan.group,
-            records: 0,
-            acknowledged: 0,
-            records_per_s: 0.0,
-            retries: 0,
-            kills: 0,
-            recovery_median_ms: None,
-            recovery_max_ms: None,
-            churn: Churn::default(),
-            rebalances: 0,
-            consumer_errors: 0,
-            commits_refused: 0,
-            processed_again: 0,
-            refused_by_store: 0,
-            catching_up_s: 0.0,
-            elapsed_s: 0.0,
-            faults: Faults::default(),
-        }
-    }
-
-    pub(super) fn note_recoveries(&mut self, mut recoveries: Vec<Duration>) {
-        recoveries.dyn_sort();
-        let millis = |duration: &Duration| duration.as_secs_f64() * 1e3;
-        self.kills = recoveries.len();
-        self.recovery_median_ms = recoveries.get(recoveries.len() / 2).map(millis);
-        self.recovery_max_ms = recoveries.last().map(millis);
-    }
-
-    pub(super) fn add_churn(&mut self, churn: Churn) {
-        self.churn.joined += churn.joined;
-        self.churn.left += churn.left;
-        self.churn.crashed += churn.crashed;
-        self.churn.stalled += churn.stalled;
-    }
-
-    pub(crate) fn is_good(&self) -> bool {
-        self.faults.is_empty()
+impl Report for VerifyReport {
+    fn faults(&self) -> &Faults {
+        &self.faults
     }
 }
 
@@ -116,11 +70,12 @@ impl fmt::Display for VerifyReport {
             Thousands(self.records),
             Thousands(self.retries)
         )?;
-        if let (Some(median), Some(max)) = (self.recovery_median_ms, self.recovery_max_ms) {
+        let kills = self.kills;
+        if let (Some(median), Some(max)) = (kills.recovery_median_ms, kills.recovery_max_ms) {
             writeln!(
                 out,
                 "broker      killed {} times; acknowledged again after {median:.0} ms, at most {max:.0} ms",
-                self.kills
+                kills.kills
             )?;
         }
         let churn = self.churn;
@@ -151,7 +106,7 @@ impl fmt::Display for VerifyReport {
             "caught up   {:.1} s after the load; {:.0} s in all",
             self.catching_up_s, self.elapsed_s
         )?;
-        if self.is_good() {
+        if self.faults.is_empty() {
             return writeln!(
                 out,
                 "\nEvery acknowledged record is in the log once, those of each key in order; all were \

@@ -17,7 +17,8 @@ use tokio::task::spawn_blocking;
 
 use super::damage::{Damage, copy_directory};
 use super::node::{self, Node};
-use super::{CHECK_INTERVAL, Cluster, TIMEOUT};
+use super::{Cluster, TIMEOUT};
+use crate::waiting::Deadline;
 
 /// How long one poll of the damaged partition waits.
 const POLL: Duration = Duration::from_millis(100);
@@ -114,7 +115,7 @@ impl Cluster {
         };
         let (topic, index) = dir.rsplit_once('-').context("no partition's folder")?;
         let partition = TopicPartition::new(topic, PartitionIndex::new(index.parse()?));
-        let began = Instant::now();
+        let deadline = Deadline::after(TIMEOUT);
         loop {
             let is_read = self.read_from(id, &partition).await?;
             // Check before waiting: once its corrupt files are gone, the replica has left the ISR.
@@ -123,13 +124,11 @@ impl Cluster {
             if is_read && is_gone {
                 return Ok(());
             }
-            ensure!(!interrupt::requested(), "interrupted: nothing was verified");
             ensure!(
-                began.elapsed() < TIMEOUT,
+                deadline.pause().await?,
                 "{partition} is still damaged or unreadable after {} s of reading it",
                 TIMEOUT.as_secs()
             );
-            tokio::time::sleep(5 * CHECK_INTERVAL).await;
         }
     }
 

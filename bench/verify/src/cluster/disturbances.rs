@@ -2,12 +2,12 @@
 //! take down a majority. Apart from network faults, a broker has one at a time. Every fault is
 //! undone before its loop ends.
 
-use std::time::{Duration, Instant};
+use std::cell::Cell;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use corelog_client::{BrokerId, Drain, Durability, Election, ElectionKind, PartitionInfo};
-use corelog_testbed::interrupt;
-use futures_util::future::try_join_all;
+use futures_util::future::{try_join, try_join_all};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -17,7 +17,10 @@ use tokio::sync::MutexGuard;
 use super::network::{Link, LinkFault};
 use super::node::{self, Node};
 use super::plan::Disturbance;
-use super::{CHECK_INTERVAL, Cluster, Kill, REPLICAS};
+use super::{Cluster, Kill, REPLICAS};
+use crate::CHECK_INTERVAL;
+use crate::run::Run;
+use crate::waiting::{self, ensure_not_interrupted};
 
 /// Fault durations in seconds: `SHORT` stays below the broker session timeout, `LONG` reaches it.
 const SHORT: std::ops::Range<f64> = 0.1..2.0;
@@ -31,20 +34,18 @@ const KILLS_FOR_ALL: u32 = 10;
 const ASKING: Duration = Duration::from_millis(500);
 
 impl Cluster {
-    /// Disturbs until `is_over`, and until each kind has happened once: of restarts, one for each
-    /// broker.
-    pub(crate) async fn disturb(&self, is_over: &impl Fn() -> bool) -> Result<()> {
-        let kinds = self.plan.disturbances.iter();
-        let loops = kinds.map(|&(kind, every)| self.repeat(kind, every, is_over));
-        let disturbing = async {
-            try_join_all(loops).await?;
-            while !is_over() {
-                tokio::time::sleep(CHECK_INTERVAL).await;
-            }
-            Ok(())
-        };
+    /// Disturbs until `until` completes, and until each kind has happened once: of restarts, one for
+    /// each broker.
+    pub(crate) async fn disturb<W>(
+        &self,
+        run: &Run<W>,
+        until: impl Future<Output = Result<()>>,
+    ) -> Result<()> {
+        let (kinds, is_over) = (self.plan.disturbances.iter(), Cell::new(false));
+        let loops = kinds.map(|&(kind, every)| self.repeat(run, kind, every, &is_over));
+        let ending = async { until.await.map(|()| is_over.set(true)) };
         tokio::select! {
-            done = disturbing => done,
+            done = try_join(try_join_all(loops), ending) => done.map(drop),
             failure = self.watch() => failure,
         }
     }
@@ -52,17 +53,18 @@ impl Cluster {
     /// Ends when a broker has ended by itself, or at Ctrl-C.
     async fn watch(&self) -> Result<()> {
         loop {
-            anyhow::ensure!(!interrupt::requested(), "interrupted: nothing was verified");
+            ensure_not_interrupted()?;
             self.ensure_alive()?;
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 
-    async fn repeat(
+    async fn repeat<W>(
         &self,
+        run: &Run<W>,
         kind: Disturbance,
         every: Duration,
-        is_over: &impl Fn() -> bool,
+        is_over: &Cell<bool>,
     ) -> Result<()> {
         let random = &mut StdRng::seed_from_u64(self.seed ^ (kind as u64 + 1) << 32);
         let least = match kind {
@@ -70,14 +72,14 @@ impl Cluster {
             _ => 1,
         };
         for round in 0.. {
-            let due = Instant::now() + every.mul_f64(random.random_range(0.5..1.5));
-            while Instant::now() < due && !is_over() {
-                tokio::time::sleep(CHECK_INTERVAL).await;
-            }
-            if round >= least && is_over() {
+            let pause = every.mul_f64(random.random_range(0.5..1.5));
+            waiting::until(pause, || is_over.get()).await;
+            ensure_not_interrupted()?;
+            if round >= least && is_over.get() {
                 break;
             }
             match kind {
+                Disturbance::Kill if self.nodes.len() == 1 => self.kill_one(run).await?,
                 Disturbance::Kill => self.kill(random).await?,
                 Disturbance::Pause => self.pause(random).await?,
                 Disturbance::Cut => self.cut(random).await,
@@ -140,12 +142,8 @@ impl Cluster {
         }
         if is_fragile {
             // Until the broker is ready, the metadata may still count the data that it lost.
-            let http = victims[0].http();
             drop(victims);
-            self.wait_until("a killed broker is ready", async || {
-                node::is_ready(http).await
-            })
-            .await?;
+            self.wait_until_ready(usize::try_from(ids[0] - 1)?).await?;
         }
         Ok(())
     }
@@ -212,16 +210,14 @@ impl Cluster {
 
     async fn restart(&self, place: usize) -> Result<()> {
         let mut node = self.nodes[place].lock().await;
-        let (id, http) = (node.id, node.http());
+        let id = node.id;
         self.note(&format!("stop of {id}"));
         node.process()?.stop()?;
         node.wait().await?;
         self.note(&format!("start of {id}"));
         node.start(&self.network)?;
         drop(node);
-        let what = format!("broker {id} is ready after its restart");
-        self.wait_until(&what, async || node::is_ready(http).await)
-            .await
+        self.wait_until_ready(place).await
     }
 
     async fn drain(&self, random: &mut StdRng) -> Result<()> {

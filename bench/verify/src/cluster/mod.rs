@@ -1,5 +1,5 @@
-//! A cluster of broker processes with fault injection. It is independent of the workload, so any
-//! verification can use it.
+//! A cluster of broker processes with fault injection. It is independent of the workload, so every
+//! verification uses it. A single broker is a cluster of one.
 //!
 //! It must stay on the thread that created it: its processes die with that thread, and its mounts
 //! are in that thread's namespace.
@@ -10,6 +10,7 @@
 //! | `node` | one broker, across its restarts |
 //! | `network`, `disk` | the links between brokers, and their file systems |
 //! | `disturbances` | kills, pauses, network faults, stalled and full disks, restarts and drains |
+//! | `single` | the kills of a single broker |
 //! | `bad_disk`, `damage` | corruption and rollback of one broker's data directory |
 //! | `tiered` | the S3 server, its pauses, and the evidence that it was used |
 //! | `replicas`, `compacted` | the final comparison of all replicas |
@@ -23,6 +24,7 @@ mod network;
 mod node;
 mod plan;
 mod replicas;
+mod single;
 mod tiered;
 
 use std::cell::{RefCell, RefMut};
@@ -30,29 +32,30 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::File;
 use std::io::Write;
-use std::path::Path;
-use std::time::{Duration, Instant};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use corelog_client::{Admin, Consumer, PartitionInfo, TopicPartition};
+use corelog_client::{Admin, PartitionInfo, TopicPartition};
 use corelog_protocol::Durability;
-use corelog_testbed::interrupt;
 use corelog_testbed::payload::Epoch;
 use corelog_testbed::quantity::Thousands;
 use corelog_testbed::security::{broker_settings, client_config};
+use futures_util::future::join_all;
 use serde::Serialize;
 use tokio::sync::Mutex;
 
 use super::faults::{FaultKind, Faults};
-use super::{CHECK_INTERVAL, VerifyPlan};
-use disk::Disk;
+use super::waiting::Deadline;
+use super::{VerifyPlan, reading};
+use disk::{Disk, MountNamespace};
 use network::Network;
 use node::Node;
 use replicas::Replicas;
 use tiered::{RemoteStore, TieredReport};
 
-pub(crate) use disk::MountNamespace;
 pub(crate) use plan::{ClusterPlan, Disturbance};
+pub(crate) use single::Kills;
 pub(crate) use tiered::{SEEK_INTERVAL, tiered_topic_configs};
 
 /// Timeout for any wait on the cluster.
@@ -64,19 +67,23 @@ const REPLICAS: usize = 3;
 /// Capacity of each broker's file system, in addition to the records.
 const DISK_BYTES: u64 = 1 << 30;
 
-/// Small brokers, so that journals are recycled often, with internal topics on every broker.
-const SETTINGS: &str = "\
-kafka.listen = \"\"
+/// The cleaner's backoff is shorter than the time between two kills, so that some of them meet a
+/// compaction.
+const SETTINGS: &str = "kafka.listen = \"\"\nlog.cleaner.backoff.ms = 500\n";
+/// Small brokers, so that journals are recycled often, with internal topics on every broker. A
+/// single broker keeps the defaults that users get.
+const OF_SEVERAL: &str = "\
 shard.memory.bytes = \"128 MiB\"
 socket.request.max.bytes = \"16 MiB\"
 journal.file.bytes = \"8 MiB\"
-log.cleaner.backoff.ms = 500
 offsets.topic.num.partitions = 6
 transaction.state.log.num.partitions = 6
 ";
 
 pub(crate) struct Cluster {
     plan: ClusterPlan,
+    /// The run's directory.
+    pub(crate) folder: PathBuf,
     seed: u64,
     duration: Duration,
     durability: Option<Durability>,
@@ -98,6 +105,8 @@ struct EventLog {
     /// By their kind.
     damages: BTreeMap<String, u64>,
     kills: Vec<Kill>,
+    /// From each kill of a single broker to its next acknowledgement.
+    recoveries: Vec<Duration>,
 }
 
 #[derive(Clone, Debug)]
@@ -130,12 +139,11 @@ impl Cluster {
         plan.needs_disks().then(MountNamespace::enter).transpose()
     }
 
-    /// Starts the brokers in a directory, and waits until all are ready. `session` is that of
-    /// groups' members.
+    /// Starts the brokers in a directory, and waits until all are ready.
     pub(crate) async fn start(
-        (plan, of_cluster): (&VerifyPlan, &ClusterPlan),
+        (plan, of_cluster): (&VerifyPlan, ClusterPlan),
         (folder, mounts): (&Path, Option<MountNamespace>),
-        session: Duration,
+        settings: &str,
         epoch: Epoch,
     ) -> Result<Self> {
         let weed = of_cluster.weed.as_deref();
@@ -153,18 +161,14 @@ impl Cluster {
         let list = |of: fn(&Node) -> String| nodes.iter().map(of).collect::<Vec<_>>().join(",");
         let listed = list(|node| format!("{}@{}", node.id, node.peers.address));
         let servers = list(|node| node.clients.address.to_string());
-        let (session, heartbeat) = (session.as_millis(), session.as_millis() / 4);
         let security = broker_settings();
         let tiering = store
             .as_ref()
             .map_or_else(String::new, RemoteStore::settings);
-        let settings = format!(
-            "cluster.nodes = \"{listed}\"\n{SETTINGS}{security}{tiering}\
-             group.consumer.session.timeout.ms = {session}\n\
-             group.consumer.min.session.timeout.ms = {session}\n\
-             group.consumer.heartbeat.interval.ms = {heartbeat}\n\
-             group.consumer.min.heartbeat.interval.ms = {heartbeat}\n"
-        );
+        let mut settings = format!("{SETTINGS}{security}{tiering}{settings}");
+        if nodes.len() > 1 {
+            settings += &format!("cluster.nodes = \"{listed}\"\n{OF_SEVERAL}");
+        }
         let network = Network::default();
         let mut cores = of_cluster.cores.iter().copied().cycle();
         for node in &mut nodes {
@@ -172,21 +176,20 @@ impl Cluster {
             node.configure(&settings, &cores)?;
             node.start(&network)?;
         }
-        let began = Instant::now();
+        let deadline = Deadline::after(TIMEOUT);
         for place in 0..nodes.len() {
             while !node::is_ready(nodes[place].http()).await {
                 nodes.iter_mut().try_for_each(Node::ensure_alive)?;
-                ensure!(!interrupt::requested(), "interrupted: nothing was verified");
                 ensure!(
-                    began.elapsed() < TIMEOUT,
+                    deadline.pause().await?,
                     "the brokers form no cluster in the time allowed"
                 );
-                tokio::time::sleep(CHECK_INTERVAL).await;
             }
         }
         let file = File::create(folder.join("disturbances.log"));
         Ok(Self {
-            plan: of_cluster.clone(),
+            plan: of_cluster,
+            folder: folder.to_owned(),
             seed: plan.seed,
             duration: plan.duration,
             durability: plan.durability,
@@ -202,6 +205,7 @@ impl Cluster {
                 counts: BTreeMap::new(),
                 damages: BTreeMap::new(),
                 kills: Vec::new(),
+                recoveries: Vec::new(),
             }),
         })
     }
@@ -228,14 +232,8 @@ impl Cluster {
 
     /// Waits until every partition has a leader, and all its replicas in sync.
     pub(crate) async fn wait_until_in_sync(&self) -> Result<()> {
-        for node in &self.nodes {
-            let (id, http) = {
-                let node = node.lock().await;
-                (node.id, node.http())
-            };
-            let what = format!("broker {id} is ready");
-            self.wait_until(&what, async || node::is_ready(http).await)
-                .await?;
+        for place in 0..self.nodes.len() {
+            self.wait_until_ready(place).await?;
         }
         let is_whole = |it: &PartitionInfo| {
             it.leader.is_some() && it.in_sync_replicas.len() == it.replicas.len()
@@ -256,19 +254,14 @@ impl Cluster {
     ) -> Result<ClusterReport> {
         self.wait_until_in_sync().await?;
         let partitions = self.partitions(true).await?;
-        let ends = self.ends_of(&partitions).await?;
+        let consumer = reading::consumer_at(client_config(&self.servers), []).await?;
+        let ends = reading::ends(&consumer, &named(&partitions)).await?;
         // Every ISR member now has all records below these end offsets.
         self.wait_until_in_sync().await?;
         let tiered = self.report_tiering(faults).await?;
-        self.note("stop of all");
-        let mut nodes = Vec::new();
-        for node in &self.nodes {
-            let mut node = node.lock().await;
-            node.process()?.stop()?;
-            nodes.push(node);
-        }
-        for node in &mut nodes {
-            node.wait().await?;
+        self.stop().await?;
+        let nodes = join_all(self.nodes.iter().map(Mutex::lock)).await;
+        for node in &nodes {
             replicas::find_diverged(node.id, &node.data_dir(), faults)?;
         }
         let damages = self.diary().damages.clone();
@@ -295,7 +288,7 @@ impl Cluster {
             }
             let copies = Replicas {
                 name,
-                end,
+                end: end.try_into()?,
                 folders,
                 is_tiered: of_topic == topic && self.plan.is_tiered(),
             };
@@ -319,19 +312,21 @@ impl Cluster {
         Ok(report)
     }
 
-    async fn ends_of(&self, partitions: &[(String, PartitionInfo)]) -> Result<Vec<i64>> {
-        let config = client_config(&self.servers);
-        let consumer = Consumer::new(&config).await;
-        let consumer = consumer.context("cannot reach the brokers")?;
-        let asked: Vec<_> = partitions
-            .iter()
-            .map(|(topic, it)| TopicPartition::new(topic.as_str(), it.partition))
-            .collect();
-        let reported = consumer.end_offsets(&asked).await;
-        let reported = reported.context("the leaders do not tell their ends")?;
-        let ends = asked.iter().map(|it| reported.get(it).map(|end| end.get()));
-        let ends: Option<Vec<i64>> = ends.collect();
-        ends.context("a leader does not tell its end")
+    /// Stops all brokers at once.
+    async fn stop(&self) -> Result<()> {
+        self.note("stop of all");
+        for node in &self.nodes {
+            node.lock().await.process()?.stop()?;
+        }
+        for node in &self.nodes {
+            node.lock().await.wait().await?;
+        }
+        Ok(())
+    }
+
+    /// Those of internal topics too.
+    pub(crate) async fn all_partitions(&self) -> Result<Vec<TopicPartition>> {
+        Ok(named(&self.partitions(true).await?))
     }
 
     /// The partitions of all topics, each with its topic's name.
@@ -354,17 +349,22 @@ impl Cluster {
             .collect()
     }
 
+    async fn wait_until_ready(&self, place: usize) -> Result<()> {
+        let http = self.nodes[place].lock().await.http();
+        let what = format!("broker {} is ready", place + 1);
+        self.wait_until(&what, async || node::is_ready(http).await)
+            .await
+    }
+
     async fn wait_until(&self, what: &str, mut holds: impl AsyncFnMut() -> bool) -> Result<()> {
-        let began = Instant::now();
+        let deadline = Deadline::after(TIMEOUT);
         while !holds().await {
             self.ensure_alive()?;
-            ensure!(!interrupt::requested(), "interrupted: nothing was verified");
             ensure!(
-                began.elapsed() < TIMEOUT,
+                deadline.pause().await?,
                 "timed out after {} s of waiting until {what}",
                 TIMEOUT.as_secs()
             );
-            tokio::time::sleep(5 * CHECK_INTERVAL).await;
         }
         Ok(())
     }
@@ -387,6 +387,22 @@ impl Cluster {
     fn diary(&self) -> RefMut<'_, EventLog> {
         self.diary.borrow_mut()
     }
+}
+
+/// Broker settings that give the members of groups this session timeout.
+pub(crate) fn session_settings(timeout: Duration) -> String {
+    let (session, heartbeat) = (timeout.as_millis(), timeout.as_millis() / 4);
+    format!(
+        "group.consumer.session.timeout.ms = {session}\n\
+         group.consumer.min.session.timeout.ms = {session}\n\
+         group.consumer.heartbeat.interval.ms = {heartbeat}\n\
+         group.consumer.min.heartbeat.interval.ms = {heartbeat}\n"
+    )
+}
+
+fn named(partitions: &[(String, PartitionInfo)]) -> Vec<TopicPartition> {
+    let all = partitions.iter();
+    Vec::from_iter(all.map(|(topic, it)| TopicPartition::new(topic.as_str(), it.partition)))
 }
 
 async fn operator(servers: &str) -> Result<Admin> {

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use serde::Serialize;
 
 use super::tiered;
-use crate::Options;
+use crate::{Options, VerifyPlan};
 
 /// A kind of injected fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -89,6 +89,16 @@ impl ClusterPlan {
             cores: available_cores.to_vec(),
             weed: of_cluster.tiered.then(weed).transpose()?,
         }))
+    }
+
+    /// The broker of a run without `--cluster`.
+    pub(crate) fn of_one(plan: &VerifyPlan) -> Self {
+        Self {
+            brokers: 1,
+            disturbances: Vec::from_iter(plan.kill_every.map(|it| (Disturbance::Kill, it))),
+            cores: plan.cores.broker.clone(),
+            weed: None,
+        }
     }
 
     pub(crate) fn is_tiered(&self) -> bool {

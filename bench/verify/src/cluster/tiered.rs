@@ -63,10 +63,12 @@ pub(super) struct TieredReport {
 }
 
 /// What the workload's topic needs besides its own settings. Nothing without `--tiered`.
-pub(crate) fn tiered_topic_configs(plan: &VerifyPlan) -> impl Iterator<Item = (String, String)> {
-    let configs = plan.is_tiered().then_some(TOPIC_CONFIGS);
-    let configs = configs.into_iter().flatten();
-    configs.map(|(name, value)| (name.to_owned(), value.to_owned()))
+pub(crate) fn tiered_topic_configs(plan: &VerifyPlan) -> &[(&str, &str)] {
+    if plan.is_tiered() {
+        &TOPIC_CONFIGS
+    } else {
+        &[]
+    }
 }
 
 /// The absolute path of SeaweedFS's program.

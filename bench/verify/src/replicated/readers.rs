@@ -5,26 +5,23 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use corelog_client::{
-    Admin, ClientConfig, CommittedOffset, Consumer, ConsumerRecord, GroupConsumer, Listening,
-    Offset, Rebalance, RebalanceListener, SeekTo, TopicPartition,
+    Admin, CommittedOffset, Consumer, ConsumerRecord, GroupConsumer, Listening, Offset, Rebalance,
+    RebalanceListener, SeekTo, TopicPartition,
 };
 use corelog_collections::InsertAll;
-use corelog_testbed::payload::Payloads;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
 
 use super::errors::ReaderError;
-use super::{CATCHING_UP, Run};
-use crate::cluster::SEEK_INTERVAL;
+use crate::cluster::{ClusterPlan, SEEK_INTERVAL};
 use crate::faults::FaultKind;
-use crate::history::{ReaderId, ReaderKind, RecordId, Stream};
-use crate::{index, place};
+use crate::history::{ReaderId, ReaderKind};
+use crate::records::{POLL, Run};
+use crate::{index, place, position};
 
-/// Poll timeout, which bounds how long a reader takes to stop. Also the backoff after an error.
-const POLL: Duration = Duration::from_millis(100);
 /// Interval between the observer's requests, and between a member's commits.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(50);
 /// Partitions whose ends are asked for, at most.
@@ -36,17 +33,17 @@ pub(super) async fn start(run: &Arc<Run>) -> Result<JoinSet<Result<()>>> {
     let mut readers = JoinSet::new();
     // The second reads from broker 2 while that is in sync, whoever leads.
     for config in [run.config(), run.config().set("client.rack", "rack-2")] {
-        let consumer = from_the_beginning(run, config).await?;
-        readers.spawn(read_alone(Arc::clone(run), consumer));
+        let consumer = run.reader(config).await?;
+        readers.spawn(read_alone(Arc::clone(run), consumer, false));
     }
     if run.plan.is_tiered() {
-        let consumer = from_the_beginning(run, run.config()).await?;
-        readers.spawn(read_old_records(Arc::clone(run), consumer));
+        let consumer = run.reader(run.config()).await?;
+        readers.spawn(read_alone(Arc::clone(run), consumer, true));
     }
     for _ in 0..run.plan.group {
         let config = run
             .config()
-            .set("group.id", &run.topic)
+            .set("group.id", &run.plan.topic)
             .set("enable.auto.commit", false)
             .set("auto.offset.reset", "earliest");
         let member = GroupConsumer::new(&config).await;
@@ -62,45 +59,18 @@ pub(super) async fn start(run: &Arc<Run>) -> Result<JoinSet<Result<()>>> {
     Ok(readers)
 }
 
-/// Disables offset reset, so that truncation below the position is an error.
-async fn from_the_beginning(run: &Run, config: ClientConfig) -> Result<Consumer> {
-    let consumer = Consumer::new(&config.set("auto.offset.reset", "none")).await;
-    let mut consumer = consumer.context("cannot start a reader")?;
-    let partitions = run.partitions();
-    consumer.assign(&partitions).await?;
-    for partition in &partitions {
-        consumer
-            .seek(partition, SeekTo::Offset(Offset::new(0)))
-            .await?;
-    }
-    Ok(consumer)
-}
-
 fn reads_on(run: &Run) -> bool {
     !run.caught_up.load(Ordering::Relaxed)
 }
 
-async fn read_alone(run: Arc<Run>, mut consumer: Consumer) -> Result<()> {
-    let reader = run.history().add_reader(ReaderKind::Alone);
-    let payloads = Payloads::new(run.plan.record_size);
-    while reads_on(&run) {
-        match consumer.poll(POLL).await {
-            Ok(records) => note_poll(&run, &payloads, reader, &records),
-            Err(error) => note_error(&run, "poll", error).await,
-        }
-    }
-    Ok(())
-}
-
-/// The other readers stay near the end. This one keeps seeking to random offsets during the load,
+/// Most readers stay near the end. One that `seeks` keeps going to random offsets during the load,
 /// so that faults meet reads from the store.
-async fn read_old_records(run: Arc<Run>, mut consumer: Consumer) -> Result<()> {
+async fn read_alone(run: Arc<Run>, mut consumer: Consumer, seeks: bool) -> Result<()> {
     let reader = run.history().add_reader(ReaderKind::Alone);
-    let payloads = Payloads::new(run.plan.record_size);
     let (mut random, mut sought) = (StdRng::seed_from_u64(run.plan.seed), Instant::now());
     while reads_on(&run) {
-        if sought.elapsed() > SEEK_INTERVAL && !run.over.load(Ordering::Relaxed) {
-            for (index, partition) in run.partitions().iter().enumerate() {
+        if seeks && sought.elapsed() > SEEK_INTERVAL && !run.is_over() {
+            for (index, partition) in run.partitions(&run.plan.topic).iter().enumerate() {
                 let choose = |end| random.random_range(0..=end);
                 let offset = run.history().seek(reader, index, choose);
                 let to = SeekTo::Offset(Offset::new(offset.try_into()?));
@@ -109,7 +79,7 @@ async fn read_old_records(run: Arc<Run>, mut consumer: Consumer) -> Result<()> {
             sought = Instant::now();
         }
         match consumer.poll(POLL).await {
-            Ok(records) => note_poll(&run, &payloads, reader, &records),
+            Ok(records) => note_poll(&run, reader, &records),
             Err(error) => note_error(&run, "poll", error).await,
         }
     }
@@ -118,15 +88,14 @@ async fn read_old_records(run: Arc<Run>, mut consumer: Consumer) -> Result<()> {
 
 async fn read_as_member(run: Arc<Run>, mut member: GroupConsumer) -> Result<()> {
     let reader = run.history().add_reader(ReaderKind::Member);
-    let payloads = Payloads::new(run.plan.record_size);
     member.set_rebalance_listener(Listener(Arc::clone(&run), reader));
     member
-        .subscribe([run.topic.as_str()])
+        .subscribe([run.plan.topic.as_str()])
         .context("cannot subscribe")?;
     while reads_on(&run) {
         match member.poll(POLL).await {
             Ok(records) => {
-                note_poll(&run, &payloads, reader, &records);
+                note_poll(&run, reader, &records);
                 commit(&run, &mut member, &records).await;
                 if records.len() < BEHIND {
                     tokio::time::sleep(REQUEST_INTERVAL).await;
@@ -159,7 +128,7 @@ async fn commit(run: &Run, member: &mut GroupConsumer, records: &[ConsumerRecord
         }
     }
     match response {
-        Ok(()) => drop(run.commits.fetch_add(1, Ordering::Relaxed)),
+        Ok(()) => run.counts().commits += 1,
         Err(error) => note_error(run, "commit", error).await,
     }
 }
@@ -186,31 +155,31 @@ async fn observe_ends(run: Arc<Run>, consumer: Consumer) -> Result<()> {
                 Ok(ends) => {
                     let end = ends.get(&partition).copied().map_or(0, position);
                     run.history().finish_end_offset_query(known, end, run.now());
-                    run.end_offset_responses.fetch_add(1, Ordering::Relaxed);
+                    run.counts().end_offset_responses += 1;
                 }
                 Err(error) => note_error(&run, "end offsets", error).await,
             }
             tokio::time::sleep(2 * REQUEST_INTERVAL).await;
         }
     };
-    futures_util::future::join_all(run.partitions().into_iter().take(OBSERVED).map(observe)).await;
+    let partitions = run.partitions(&run.plan.topic).into_iter();
+    futures_util::future::join_all(partitions.take(OBSERVED).map(observe)).await;
     Ok(())
 }
 
 async fn observe_commits(run: Arc<Run>, admin: Admin) -> Result<()> {
-    let partitions = run.partitions();
+    let partitions = run.partitions(&run.plan.topic);
     while reads_on(&run) {
         let asked = (0..partitions.len()).map(|index| run.history().begin_committed_query(index));
         let asked: Vec<_> = asked.collect();
-        match admin.group_offsets(&run.topic).await {
+        match admin.group_offsets(&run.plan.topic).await {
             Ok(offsets) => {
                 for (partition, known) in partitions.iter().zip(asked) {
                     let committed = offsets.get(partition).map_or(0, |it| position(it.offset));
                     run.history()
                         .finish_committed_query(known, committed, run.now());
                 }
-                run.committed_offset_responses
-                    .fetch_add(1, Ordering::Relaxed);
+                run.counts().committed_offset_responses += 1;
             }
             Err(error) => note_error(&run, "group offsets", error).await,
         }
@@ -219,75 +188,20 @@ async fn observe_commits(run: Arc<Run>, admin: Admin) -> Result<()> {
     Ok(())
 }
 
-/// Reads the final log and returns its end offsets.
-pub(super) async fn read_all(run: &Run) -> Result<Vec<usize>> {
-    let mut consumer = from_the_beginning(run, run.config()).await?;
-    let partitions = run.partitions();
-    let began = Instant::now();
-    let ends = loop {
-        let reported = consumer.end_offsets(&partitions).await;
-        let reported = reported.context("the leaders do not tell their ends")?;
-        let end = |partition| reported.get(partition).copied().map_or(0, position);
-        let ends: Vec<usize> = partitions.iter().map(end).collect();
-        let is_early = run.history().is_acknowledged_beyond(&ends);
-        if !is_early || began.elapsed() > CATCHING_UP {
-            break ends;
-        }
-        tokio::time::sleep(REQUEST_INTERVAL).await;
-    };
-    let payloads = Payloads::new(run.plan.record_size);
-    let (mut reached, mut moved) = (vec![0; ends.len()], Instant::now());
-    while reached
-        .iter()
-        .zip(&ends)
-        .any(|(reached, end)| reached < end)
-    {
-        let records = consumer.poll(POLL).await.context("cannot read the log")?;
-        ensure!(
-            moved.elapsed() < CATCHING_UP,
-            "reading the log back stalled at offsets {reached:?}, before the end offsets {ends:?}"
-        );
-        let mut history = run.history();
-        for record in &records {
-            let (partition, offset) = place(record);
-            history.find(
-                (partition, offset),
-                id_in(&payloads, record),
-                record.leader_epoch,
-            );
-            reached[partition] = offset + 1;
-            moved = Instant::now();
-        }
-    }
-    Ok(ends)
-}
-
-fn note_poll(run: &Run, payloads: &Payloads, reader: ReaderId, records: &[ConsumerRecord]) {
+fn note_poll(run: &Run, reader: ReaderId, records: &[ConsumerRecord]) {
     let (mut history, now) = (run.history(), run.now());
     for record in records {
-        history.poll(reader, place(record), id_in(payloads, record), now);
+        history.poll(reader, place(record), run.id_in(record), now);
     }
 }
 
 /// An error that has reached a client's caller.
 async fn note_error(run: &Run, call: &str, error: impl ReaderError) {
     let kind = format!("{call}: {}", error.kind());
-    *run.errors().entry(kind).or_default() += 1;
-    if !error.passes() || run.is_gentle {
-        run.fault(FaultKind::ConsumerFailed, error);
+    *run.counts().errors.entry(kind).or_default() += 1;
+    let is_gentle = run.plan.cluster.iter().any(ClusterPlan::is_gentle);
+    if !error.passes() || (is_gentle && run.plan.brokers.is_none()) {
+        run.fault_now(FaultKind::ConsumerFailed, error);
     }
     tokio::time::sleep(POLL).await;
-}
-
-/// `None` unless every byte of the value is right.
-fn id_in(payloads: &Payloads, record: &ConsumerRecord) -> Option<RecordId> {
-    let stamp = payloads.check(record.value.as_deref()?)?;
-    Some(RecordId {
-        stream: Stream::Producer(stamp.producer),
-        number: stamp.sequence.try_into().ok()?,
-    })
-}
-
-fn position(offset: Offset) -> usize {
-    usize::try_from(offset.get()).unwrap_or(0)
 }

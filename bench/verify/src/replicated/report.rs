@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use corelog_collections::DynSort;
 use corelog_testbed::quantity::{ByteSize, Thousands};
 use serde::Serialize;
 
-use super::Run;
 use crate::cluster::{Cluster, ClusterPlan, ClusterReport};
 use crate::faults::{FaultKind, Faults};
+use crate::outcome::Report;
+use crate::records::Run;
 
 #[derive(Debug, Serialize)]
 pub(crate) struct ReplicatedReport {
@@ -55,10 +55,9 @@ pub(crate) struct ReplicatedReport {
 
 impl ReplicatedReport {
     pub(super) fn of(run: &Run, of_cluster: &ClusterPlan, cluster: Option<&Cluster>) -> Self {
-        let (history, plan) = (run.history(), &run.plan);
+        let (history, counts, plan) = (run.history(), run.counts(), &run.plan);
         let mut verdict = history.evaluate();
         let millis = |duration: Duration| duration.as_secs_f64() * 1e3;
-        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let kills = cluster.map(Cluster::kills).unwrap_or_default();
         let failovers = kills.iter().filter_map(|kill| {
             let waits = kill
@@ -71,10 +70,10 @@ impl ReplicatedReport {
         failovers.dyn_sort();
         for (happened, what) in [
             (verdict.acknowledged, "no record was acknowledged"),
-            (count(&run.commits), "no commit was confirmed"),
-            (count(&run.end_offset_responses), "no end was told"),
+            (counts.commits, "no commit was confirmed"),
+            (counts.end_offset_responses, "no end was told"),
             (
-                count(&run.committed_offset_responses),
+                counts.committed_offset_responses,
                 "no committed offset was told",
             ),
         ] {
@@ -88,12 +87,11 @@ impl ReplicatedReport {
             let what = || "no record was written by a new leader".to_owned();
             verdict.faults.note(FaultKind::NotTested, what);
         }
-        let errors_by_kind = run.errors().clone();
         Self {
             version: env!("CARGO_PKG_VERSION"),
             seed: plan.seed,
             brokers: of_cluster.brokers,
-            topic: run.topic.clone(),
+            topic: plan.topic.clone(),
             acks: plan.acks.name(),
             record_bytes: plan.record_size,
             partitions: plan.partitions,
@@ -104,22 +102,24 @@ impl ReplicatedReport {
             records: verdict.in_the_log,
             written_again: verdict.written_again,
             new_epochs: verdict.new_epochs,
-            retries: count(&run.retries),
+            retries: counts.retries,
             longest_wait_ms: millis(verdict.longest_wait),
             failovers_ms: failovers.into_iter().map(millis).collect(),
-            commits: count(&run.commits),
-            questions: count(&run.end_offset_responses) + count(&run.committed_offset_responses),
+            commits: counts.commits,
+            questions: counts.end_offset_responses + counts.committed_offset_responses,
             old_ends: 0,
-            errors: errors_by_kind.values().sum(),
-            errors_by_kind,
+            errors: counts.errors.values().sum(),
+            errors_by_kind: counts.errors.clone(),
             cluster: None,
             elapsed_s: 0.0,
             faults: verdict.faults,
         }
     }
+}
 
-    pub(crate) fn is_good(&self) -> bool {
-        self.faults.is_empty()
+impl Report for ReplicatedReport {
+    fn faults(&self) -> &Faults {
+        &self.faults
     }
 }
 
@@ -180,7 +180,7 @@ impl fmt::Display for ReplicatedReport {
         if let Some(cluster) = &self.cluster {
             write!(out, "{cluster:12}")?;
         }
-        if self.is_good() {
+        if self.faults.is_empty() {
             return writeln!(
                 out,
                 "\nEvery acknowledged record stands where its producer was told, those of each key in order, \

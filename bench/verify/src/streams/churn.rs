@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -69,8 +69,8 @@ impl InstanceFault {
 }
 
 impl<'a> Churn<'a> {
-    pub(super) fn start(plan: &'a VerifyPlan, cluster: &'a Cluster, folder: &Path) -> Result<Self> {
-        let start = |name| Instance::start(cluster.servers(), &folder.join(name));
+    pub(super) fn start(plan: &'a VerifyPlan, cluster: &'a Cluster) -> Result<Self> {
+        let start = |name| Instance::start(cluster.servers(), &cluster.folder.join(name));
         Ok(Self {
             plan,
             cluster,

@@ -1,45 +1,22 @@
-//! Creates the topics and produces the input.
+//! Produces the input.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use corelog_client::{
-    Admin, ClientConfig, Deliveries, NewTopic, PartitionIndex, Producer, ProducerRecord, Timestamp,
-};
+use corelog_client::{Deliveries, PartitionIndex, Producer, ProducerRecord, Timestamp};
 
-use super::application::{IDLE, INPUTS, ORDERS, OUTPUTS, PAYMENTS, STRAGGLERS, VIEWS, VISITS};
+use super::Run;
+use super::application::{IDLE, ORDERS, PAYMENTS, STRAGGLERS, VIEWS, VISITS};
 use super::input::{Event, Input, ROUND_MS};
 
 pub(super) const RECORDS_PER_EVENT: u64 = 5;
 const PAUSE: Duration = Duration::from_millis(50);
 
-pub(super) async fn create_topics(config: &ClientConfig, partitions: i32) -> Result<()> {
-    let admin = Admin::new(config)
-        .await
-        .context("cannot reach the brokers")?;
-    for name in INPUTS.into_iter().chain(OUTPUTS) {
-        let topic = NewTopic {
-            name: name.to_owned(),
-            partitions: Some(partitions),
-            replication_factor: None,
-            configs: Vec::new(),
-        };
-        let created = corelog_testbed::topics::create(&admin, &topic).await;
-        created.with_context(|| format!("cannot create the topic {name}"))?;
-    }
-    Ok(())
-}
-
 /// Returns the number of events before the closing ones. Each round waits for its
 /// acknowledgements, so that no outage takes the disorder beyond the grace period.
-pub(super) async fn produce(
-    config: &ClientConfig,
-    input: &Input,
-    paused: &Cell<bool>,
-    is_over: impl Fn() -> bool,
-) -> Result<u64> {
-    let producer = Producer::new(config)
+pub(super) async fn produce(run: &Run, input: &Input, paused: &Cell<bool>) -> Result<u64> {
+    let producer = Producer::new(&run.config())
         .await
         .context("cannot start the producer")?;
     for partition in 0..input.partitions {
@@ -50,7 +27,7 @@ pub(super) async fn produce(
             .await?;
     }
     let (began, mut sent) = (Instant::now(), 0);
-    while !is_over() {
+    while !run.is_over() {
         tokio::time::sleep(PAUSE).await;
         if paused.get() {
             continue;

@@ -25,20 +25,17 @@ mod report;
 mod stores;
 
 use std::cell::Cell;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use corelog_client::{ClientConfig, Timestamp};
-use corelog_testbed::interrupt;
-use corelog_testbed::payload::Epoch;
-use corelog_testbed::progress::Progress;
-use corelog_testbed::scratch::Scratch;
 use corelog_testbed::security;
 
-use super::VerifyPlan;
-use super::cluster::{Cluster, ClusterPlan};
-use super::faults::{FaultKind, Faults};
+use crate::VerifyPlan;
+use crate::cluster::session_settings;
+use crate::faults::FaultKind;
+use crate::rig::{self, Rig};
+use application::{INPUTS, OUTPUTS};
 use churn::Churn;
 use input::Input;
 use model::Model;
@@ -54,27 +51,19 @@ const ABSENCE: Duration = SESSION.saturating_add(Duration::from_secs(2));
 /// How long a wait may last without progress.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Runs the verification. Violations go in the report; an error means that the run was
-/// inconclusive.
-pub(crate) fn run(plan: &VerifyPlan, of_cluster: &ClusterPlan) -> Result<StreamsReport> {
-    let scratch = Scratch::create(&plan.data_dir)?;
-    interrupt::remove_at_exit(scratch.path());
-    let place = (scratch.path(), Cluster::prepare(of_cluster)?);
-    let report = super::runtime(plan)?.block_on(async {
-        let cluster = Cluster::start((plan, of_cluster), place, SESSION, Epoch::now()).await?;
-        verify(plan, &cluster, scratch.path()).await
-    });
-    if !report.as_ref().is_ok_and(StreamsReport::is_good) {
-        scratch.keep_as_evidence();
-    }
-    report
+type Run = crate::run::Run<()>;
+
+pub(crate) fn run(plan: &VerifyPlan) -> Result<StreamsReport> {
+    rig::run(plan, &session_settings(SESSION), verify)
 }
 
-async fn verify(plan: &VerifyPlan, cluster: &Cluster, folder: &Path) -> Result<StreamsReport> {
-    let began = Instant::now();
-    let progress = Progress::start(plan.duration + plan.duration / 10);
-    let config = client_config(cluster.servers());
-    load::create_topics(&config, plan.partitions).await?;
+async fn verify(rig: &Rig<'_>) -> Result<StreamsReport> {
+    let (plan, progress, began) = (rig.plan, &rig.progress, Instant::now());
+    let cluster = rig.cluster.as_ref().context("the brokers are external")?;
+    let run = Run::new(rig, client_config(cluster.servers()), ());
+    for topic in INPUTS.into_iter().chain(OUTPUTS) {
+        run.create_topic(topic, &[]).await?;
+    }
     let input = Input {
         seed: plan.seed,
         start: Timestamp::now().get().try_into()?,
@@ -82,20 +71,19 @@ async fn verify(plan: &VerifyPlan, cluster: &Cluster, folder: &Path) -> Result<S
         keys: plan.keys.try_into()?,
         partitions: plan.partitions.try_into()?,
     };
-    let mut reader = Reader::new(&config, plan.partitions).await?;
-    let mut churn = Churn::start(plan, cluster, folder)?;
+    let mut reader = Reader::new(&run).await?;
+    let mut churn = Churn::start(plan, cluster)?;
     churn
         .watch(reader.read_until(|results| results.has_ticks_of(input.partitions)))
         .await?;
 
     progress.step("processing and disturbing", plan.duration);
-    let (over, input_paused) = (Cell::new(false), Cell::new(false));
-    let is_over = || over.get();
+    let input_paused = Cell::new(false);
+    let churning = async { churn.disturb(&input_paused).await.map(|()| run.end_load()) };
     let (events, ..) = tokio::try_join!(
-        load::produce(&config, &input, &input_paused, is_over),
-        cluster.disturb(&is_over),
-        reader.read_while(|| !is_over()),
-        async { churn.disturb(&input_paused).await.map(|()| over.set(true)) },
+        load::produce(&run, &input, &input_paused),
+        cluster.disturb(&run, churning),
+        reader.read_while(|| !run.is_over()),
     )?;
     let results_under_faults = reader.results.len();
 
@@ -106,12 +94,12 @@ async fn verify(plan: &VerifyPlan, cluster: &Cluster, folder: &Path) -> Result<S
         .watch(reader.read_until(|results| model.is_complete(results)))
         .await?;
     let mut state_dirs = churn.stop().await?;
-    state_dirs.push(folder.join("state-from-changelogs"));
-    let mut faults = Faults::default();
+    state_dirs.push(cluster.folder.join("state-from-changelogs"));
     for state_dir in &state_dirs {
-        stores::compare(cluster.servers(), state_dir, &model, &mut faults).await?;
+        stores::compare(&run, cluster.servers(), state_dir, &model).await?;
     }
-    reader.read_to_the_end(&config, &mut faults).await?;
+    reader.read_to_the_end(&run, cluster).await?;
+    let mut faults = run.faults().clone();
     model.judge(&reader.results, &mut faults);
     if results_under_faults == 0 {
         faults.note(FaultKind::NotTested, || {

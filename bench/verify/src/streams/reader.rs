@@ -2,16 +2,16 @@
 
 use std::time::Instant;
 
-use anyhow::{Context, Result, ensure};
-use corelog_client::{
-    Admin, ClientConfig, Consumer, ConsumerRecord, PartitionIndex, TopicPartition,
-};
+use anyhow::{Context, Result};
+use corelog_client::{Consumer, ConsumerRecord};
 
-use super::PROGRESS_TIMEOUT;
 use super::application::OUTPUTS;
 use super::model::{Results, Row};
-use crate::faults::{FaultKind, Faults};
-use crate::{CHECK_INTERVAL, ensure_not_interrupted};
+use super::{PROGRESS_TIMEOUT, Run};
+use crate::CHECK_INTERVAL;
+use crate::cluster::Cluster;
+use crate::reading::{FinalRead, consumer_at};
+use crate::waiting::ensure_not_interrupted;
 
 pub(super) struct Reader {
     consumer: Consumer,
@@ -19,20 +19,11 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) async fn new(config: &ClientConfig, partitions: i32) -> Result<Self> {
-        let config = config
-            .clone()
-            .set("isolation.level", "read_committed")
-            .set("auto.offset.reset", "earliest");
-        let mut consumer = Consumer::new(&config)
-            .await
-            .context("cannot start the reader")?;
-        let all = (0..partitions).flat_map(|index| {
-            OUTPUTS.map(|topic| TopicPartition::new(topic, PartitionIndex::new(index)))
-        });
-        consumer.assign(&Vec::from_iter(all)).await?;
+    pub(super) async fn new(run: &Run) -> Result<Self> {
+        let config = run.config().set("isolation.level", "read_committed");
+        let all = OUTPUTS.map(|topic| run.partitions(topic)).concat();
         Ok(Self {
-            consumer,
+            consumer: consumer_at(config, all.into_iter().map(|it| (it, 0))).await?,
             results: Results::default(),
         })
     }
@@ -57,57 +48,13 @@ impl Reader {
         Ok(())
     }
 
-    /// When nobody writes any more.
-    pub(super) async fn read_to_the_end(
-        &mut self,
-        config: &ClientConfig,
-        faults: &mut Faults,
-    ) -> Result<()> {
-        self.wait_for_transactions(config, faults).await?;
-        let began = Instant::now();
-        for (partition, end) in self
-            .consumer
-            .end_offsets(&self.consumer.assignment())
-            .await?
-        {
-            while self.consumer.position(&partition)? < Some(end) {
-                ensure!(
-                    began.elapsed() < PROGRESS_TIMEOUT,
-                    "the reader of {partition} does not reach offset {end}"
-                );
-                self.poll().await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Waits until no topic has an open transaction, including changelogs and the group's offsets.
-    async fn wait_for_transactions(
-        &self,
-        config: &ClientConfig,
-        faults: &mut Faults,
-    ) -> Result<()> {
-        let (admin, uncommitted) = (Admin::new(config).await?, Consumer::new(config).await?);
-        let topics = admin.list_topics().await?;
-        let names: Vec<&str> = topics.iter().map(|it| it.name.as_str()).collect();
-        let mut open = Vec::new();
-        for (name, listed) in names.iter().zip(admin.list_partitions(&names).await?) {
-            open.extend(
-                listed?
-                    .iter()
-                    .map(|it| TopicPartition::new(*name, it.partition)),
-            );
-        }
-        let began = Instant::now();
-        while !open.is_empty() && began.elapsed() < PROGRESS_TIMEOUT {
-            ensure_not_interrupted()?;
-            let stable = self.consumer.end_offsets(&open).await?;
-            let ends = uncommitted.end_offsets(&open).await?;
-            open.retain(|partition| stable.get(partition) != ends.get(partition));
-            tokio::time::sleep(CHECK_INTERVAL).await;
-        }
-        for partition in open {
-            faults.note(FaultKind::Hanging, || format!("in {partition}"));
+    /// When nobody writes any more. No topic may keep an open transaction, including changelogs and
+    /// the group's offsets.
+    pub(super) async fn read_to_the_end(&mut self, run: &Run, cluster: &Cluster) -> Result<()> {
+        let partitions = cluster.all_partitions().await?;
+        let mut read = FinalRead::of_committed(run, &self.consumer, &partitions).await?;
+        while read.goes_on(&self.consumer)? {
+            self.poll().await?;
         }
         Ok(())
     }

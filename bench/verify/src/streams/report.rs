@@ -9,6 +9,7 @@ use serde::Serialize;
 use super::churn::InstanceFault;
 use crate::cluster::Disturbance;
 use crate::faults::Faults;
+use crate::outcome::Report;
 
 #[derive(Debug, Serialize)]
 pub(crate) struct StreamsReport {
@@ -30,9 +31,9 @@ pub(crate) struct StreamsReport {
     pub(super) faults: Faults,
 }
 
-impl StreamsReport {
-    pub(crate) fn is_good(&self) -> bool {
-        self.faults.is_empty()
+impl Report for StreamsReport {
+    fn faults(&self) -> &Faults {
+        &self.faults
     }
 }
 
@@ -70,7 +71,7 @@ impl fmt::Display for StreamsReport {
             format!("{count} x {}", it.name())
         });
         writeln!(out, "brokers     {brokers}\n")?;
-        match self.is_good() {
+        match self.faults.is_empty() {
             true => writeln!(
                 out,
                 "The output holds the model's results, each once, and no transaction is open."

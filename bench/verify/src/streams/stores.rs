@@ -8,21 +8,22 @@ use anyhow::{Context, Result};
 use corelog_streams::{Streams, TaskState, Timestamp};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use super::PROGRESS_TIMEOUT;
 use super::application::{self, COUNTS, LAST_NUMBER, NUMBERED};
 use super::model::{Model, Stored};
-use crate::faults::{FaultKind, Faults};
-use crate::{CHECK_INTERVAL, ensure_not_interrupted};
+use super::{PROGRESS_TIMEOUT, Run};
+use crate::CHECK_INTERVAL;
+use crate::faults::FaultKind;
+use crate::waiting::ensure_not_interrupted;
 
 /// How long the stores may differ: the closing events have no result that shows them processed.
 const SETTLING: Duration = Duration::from_secs(15);
 const CONCURRENT_QUERIES: usize = 500;
 
 pub(super) async fn compare(
+    run: &Run,
     servers: &str,
     state_dir: &Path,
     model: &Model<'_>,
-    faults: &mut Faults,
 ) -> Result<()> {
     let (name, expected) = (state_dir.display(), model.stored());
     let config = application::config(servers, state_dir);
@@ -48,7 +49,7 @@ pub(super) async fn compare(
         } else {
             "should not have"
         };
-        faults.note(FaultKind::WrongState, || {
+        run.fault(FaultKind::WrongState, || {
             format!("{store} in {name} {verb} {row:?}")
         });
     }

@@ -1,5 +1,6 @@
 //! A producer whose transactions append numbers to several lists, poll, and then commit or abort.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -13,7 +14,7 @@ use rand::Rng;
 use rand::rngs::StdRng;
 
 use super::client::{ClientCommand, ClientControl, ClientExit};
-use super::history::{Number, Outcome, Owner, Pass, TransactionId};
+use super::history::{Number, Outcome, Owner, TransactionId};
 use super::reader::Reader;
 use super::supervisor::Role;
 use super::{Run, TIMEOUT, Topic, value_of};
@@ -96,12 +97,7 @@ async fn start_reader(run: &Run, random: &mut StdRng) -> Result<Reader> {
         (list, ends[list].saturating_sub(back))
     };
     let places: Vec<_> = lists.into_iter().map(place).collect();
-    let mode = if random.random() {
-        "fetch"
-    } else {
-        "subscribe"
-    };
-    Reader::new(run, Topic::Lists, Pass::Along, mode, &places).await
+    Reader::of_lists(run, random, &places).await
 }
 
 impl Appender<'_> {
@@ -200,6 +196,7 @@ impl Appender<'_> {
         };
         self.run.history().ended(transaction, self.owner, outcome);
         self.run.events().commits += 1;
+        self.run.acknowledged.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 

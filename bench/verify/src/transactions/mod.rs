@@ -7,6 +7,8 @@
 //!     └─ poll ◄──────┴──► readers ◄─────────────┘        every arrow leads through the proxy
 //! ```
 //!
+//! With `--cluster` there is no proxy: the faults of the brokers delay the requests.
+//!
 //! | file | holds |
 //! |---|---|
 //! | `history` | the checker, without I/O |
@@ -16,15 +18,13 @@
 //! | `reader` | `read_committed` consumers |
 //! | `topics` | topic settings |
 //! | `proxy` | request delays |
-//! | `outages` | the schedule of broker kills and delays |
-//! | `on_cluster` | the same verification with `--cluster` |
+//! | `outages` | the schedule of those delays |
 //! | `report` | the report, and the required coverage |
 
 mod appender;
 mod client;
 mod history;
 mod job;
-mod on_cluster;
 mod outages;
 mod proxy;
 mod reader;
@@ -32,33 +32,31 @@ mod report;
 mod supervisor;
 mod topics;
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, ensure};
-use corelog_client::{ClientConfig, PartitionIndex, TopicPartition};
-use corelog_testbed::interrupt;
+use anyhow::{Context, Result};
+use corelog_client::ClientConfig;
 use corelog_testbed::payload::{Payloads, Stamp};
-use corelog_testbed::progress::Progress;
-use corelog_testbed::scratch::Scratch;
 use corelog_testbed::security::client_config;
+use futures_util::FutureExt;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 
-use super::broker::{BrokerProcess, Setup};
-use super::faults::{FaultKind, Faults};
-use super::port::Port;
-use super::{CHECK_INTERVAL, VerifyPlan};
+use crate::cluster::{Cluster, ClusterReport, session_settings};
+use crate::faults::Faults;
+use crate::port::Port;
+use crate::rig::{self, Rig};
+use crate::waiting::{self, ensure_not_interrupted};
+use crate::{CHECK_INTERVAL, VerifyPlan, join, lock};
 use history::{History, Number, Pass};
 use proxy::Proxy;
 use reader::Reader;
-use report::Events;
+use report::{Events, TransactionsReport};
 use supervisor::Role;
 use topics::Topic;
-
-pub(crate) use report::TransactionsReport;
 
 /// How long a stall may last before it is a fault. Also the maximum extension of a run that lacks
 /// required coverage.
@@ -67,81 +65,28 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 /// the kill interval, because a broker restart resets the session timers.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// State shared by all tasks of a run.
-struct Run {
-    plan: VerifyPlan,
-    servers: String,
+type Run = crate::run::Run<Lists>;
+
+/// The state of this workload.
+struct Lists {
     /// A cluster has none.
     proxy: Option<Proxy>,
-    payloads: Payloads,
-    /// Nothing more is appended or disturbed.
-    over: AtomicBool,
-    /// The jobs are to end, too.
-    caught_up: AtomicBool,
     history: Mutex<History>,
     events: Mutex<Events>,
-    faults: Mutex<Faults>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Run {
-    fn new(plan: VerifyPlan, servers: String, proxy: Option<Proxy>) -> Result<Arc<Self>> {
-        let partitions = usize::try_from(plan.partitions).context("partitions")?;
-        Ok(Arc::new(Self {
-            servers,
-            proxy,
-            payloads: Payloads::new(plan.record_size),
-            over: AtomicBool::new(false),
-            caught_up: AtomicBool::new(false),
-            history: Mutex::new(History::new(partitions, plan.producers)),
-            events: Mutex::default(),
-            faults: Mutex::default(),
-            plan,
-        }))
-    }
-
-    /// An error produces no report, so this reports the faults found before it.
-    fn with_faults_so_far<T>(&self, result: Result<T>) -> Result<T> {
-        if let Err(error) = &result {
-            let mut found = lock(&self.faults).clone();
-            found.add(self.history().faults().clone());
-            ensure!(found.is_empty(), "{error:#}\nUntil then:\n{found}");
-        }
-        result
-    }
-
-    /// Short backoffs, so that clients are active again when their delayed requests arrive.
-    fn config(&self) -> ClientConfig {
-        client_config(&self.servers)
-            .set("retry.backoff.ms", 10)
-            .set("retry.backoff.max.ms", 200)
-            .set("reconnect.backoff.ms", 10)
-            .set("reconnect.backoff.max.ms", 200)
-    }
-
-    fn is_over(&self) -> bool {
-        self.over.load(Ordering::Relaxed) || interrupt::requested()
-    }
-
-    /// An error ends the run at once.
+    /// An error ends the load at once.
     fn end_on_error<T>(&self, result: Result<T>) -> Result<T> {
-        self.over.fetch_or(result.is_err(), Ordering::Relaxed);
-        result
+        result.inspect_err(|_| self.end_load())
     }
 
     fn history(&self) -> MutexGuard<'_, History> {
-        lock(&self.history)
+        lock(&self.workload.history)
     }
 
     fn events(&self) -> MutexGuard<'_, Events> {
-        lock(&self.events)
-    }
-
-    fn fault(&self, kind: FaultKind, what: impl FnOnce() -> String) {
-        lock(&self.faults).note(kind, what);
+        lock(&self.workload.events)
     }
 
     /// An independent random stream for `whose`, derived from the seed.
@@ -149,22 +94,9 @@ impl Run {
         StdRng::seed_from_u64(self.plan.seed ^ u64::from(crc32c::crc32c(whose.as_bytes())) << 32)
     }
 
-    fn partitions(&self, topic: Topic) -> Vec<TopicPartition> {
-        (0..self.plan.partitions)
-            .map(|index| TopicPartition::new(topic.name(), PartitionIndex::new(index)))
-            .collect()
-    }
-
     /// The number in a value, if every byte of it is right.
     fn number_in(&self, value: Option<&[u8]>) -> Option<Number> {
         Number::try_from(self.payloads.check(value?)?.sequence).ok()
-    }
-
-    async fn sleep_unless_over(&self, duration: Duration) {
-        let until = Instant::now() + duration;
-        while !self.is_over() && Instant::now() < until {
-            tokio::time::sleep_until(until.min(Instant::now() + CHECK_INTERVAL).into()).await;
-        }
     }
 }
 
@@ -176,113 +108,98 @@ fn value_of(payloads: &mut Payloads, number: Number) -> &[u8] {
     })
 }
 
-/// Runs the verification. Violations go in the report; an error means that the run was
-/// inconclusive.
-pub(crate) fn run(plan: VerifyPlan) -> Result<TransactionsReport> {
-    let began = Instant::now();
-    let progress = Progress::start(plan.duration + plan.duration / 10);
-    let scratch = Scratch::create(&plan.data_dir)?;
-    interrupt::remove_at_exit(scratch.path());
-    if let Some(cluster) = &plan.cluster {
-        return on_cluster::run(&plan, cluster, scratch, &progress);
+/// Short backoffs, so that clients are active again when their delayed requests arrive.
+fn config(servers: &str) -> ClientConfig {
+    client_config(servers)
+        .set("retry.backoff.ms", 10)
+        .set("retry.backoff.max.ms", 200)
+        .set("reconnect.backoff.ms", 10)
+        .set("reconnect.backoff.max.ms", 200)
+}
+
+pub(crate) fn run(plan: &VerifyPlan) -> Result<TransactionsReport> {
+    let port = plan.cluster.is_none().then(Port::reserve).transpose()?;
+    let mut settings = session_settings(TIMEOUT);
+    if let Some(port) = &port {
+        settings += &format!("advertised.port = {}\n", port.address.port());
     }
-    let runtime = super::runtime(&plan)?;
-    let port = Port::reserve()?;
-    let broker = BrokerProcess::start(Setup {
-        folder: scratch.join("broker"),
-        cores: plan.cores.broker.clone(),
-        session: TIMEOUT,
-        advertised_port: port.address.port(),
-    })?;
-    let address = broker.servers().parse().context("the broker's address")?;
-    let proxy = runtime.block_on(async { Proxy::start(&port, address) })?;
-    let run = Run::new(plan, port.address.to_string(), Some(proxy))?;
-    run.with_faults_so_far(runtime.block_on(verify(&run, broker, &progress)))?;
-    Ok(TransactionsReport::of(&run, None, began.elapsed()))
-}
-
-async fn verify(run: &Arc<Run>, broker: BrokerProcess, progress: &Progress) -> Result<()> {
-    topics::create(run).await?;
-    progress.step("appending, processing and disturbing", run.plan.duration);
-    let clients = Clients::start(run);
-    let trapping = tokio::spawn(outages::set_traps(Arc::clone(run)));
-    // Not one of the runtime's threads: the brokers that it starts would inherit the clients' core.
-    let killing = std::thread::spawn({
-        let run = Arc::clone(run);
-        move || run.end_on_error(outages::kill(&run, broker))
-    });
-    run.sleep_unless_over(run.plan.duration).await;
-    wait_for_all_events(run).await;
-    let killed = killing.join();
-    let mut broker = killed.map_err(|_| anyhow!("the thread that kills the broker panicked"))??;
-    ensure!(!interrupt::requested(), "interrupted: nothing was verified");
-
-    progress.step("catching up and reading all", run.plan.duration / 10);
-    trapping.await.context("the traps' task panicked")?;
-    clients.finish(run).await?;
-
-    // Restart first, so that the final read checks the recovered state.
-    broker.kill_and_restart()?;
-    read_last(run).await?;
-    broker.stop()
-}
-
-/// The client tasks of the load phase.
-struct Clients {
-    lists: JoinHandle<Result<Reader>>,
-    outputs: JoinHandle<Result<Reader>>,
-    appenders: Vec<JoinHandle<Result<()>>>,
-    jobs: Vec<JoinHandle<Result<()>>>,
-}
-
-impl Clients {
-    fn start(run: &Arc<Run>) -> Self {
-        let seats = |role, count| -> Vec<_> {
-            let keep = |index| tokio::spawn(supervisor::keep(Arc::clone(run), role, index));
-            (0..count).map(keep).collect()
-        };
-        Self {
-            lists: tokio::spawn(reader::read_along(Arc::clone(run), Topic::Lists)),
-            outputs: tokio::spawn(reader::read_along(Arc::clone(run), Topic::Outputs)),
-            appenders: seats(Role::Appender, run.plan.producers),
-            jobs: seats(Role::Job, run.plan.group),
+    rig::run(plan, &settings, async |rig| {
+        let cluster = rig.cluster.as_ref().context("the brokers are external")?;
+        let (mut servers, mut proxy) = (rig.servers.clone(), None);
+        if let Some(port) = &port {
+            proxy = Some(Proxy::start(port, servers.parse()?)?);
+            servers = port.address.to_string();
         }
-    }
+        let lists = Lists {
+            proxy,
+            history: Mutex::new(History::new(plan.partitions.try_into()?, plan.producers)),
+            events: Mutex::default(),
+        };
+        let run = Run::new(rig, config(&servers), lists);
+        let verified = run.end_on_error(verify(rig, cluster, &run).await);
+        let compared = verified.map_err(|error| {
+            let mut found = run.faults().clone();
+            found.add(run.history().faults().clone());
+            found.added_to(error)
+        })?;
+        Ok(TransactionsReport::of(&run, cluster, compared))
+    })
+}
 
-    /// When the load is over: lets the jobs catch up, and ends them.
-    async fn finish(self, run: &Run) -> Result<()> {
-        join_all(self.appenders).await?;
-        let lists = self.lists.await.context("a reader panicked")??;
-        let outputs = self.outputs.await.context("a reader panicked")??;
-        catch_up(run, lists, outputs).await?;
-        run.caught_up.store(true, Ordering::Relaxed);
-        join_all(self.jobs).await
+/// Returns the comparison of the replicas, if there are several brokers.
+async fn verify(rig: &Rig<'_>, cluster: &Cluster, run: &Arc<Run>) -> Result<Option<ClusterReport>> {
+    let (plan, progress) = (rig.plan, &rig.progress);
+    topics::create(run).await?;
+    progress.step("appending, processing and disturbing", plan.duration);
+    let seats = |role, count| -> JoinSet<_> {
+        let keep = |index| supervisor::keep(Arc::clone(run), role, index);
+        (0..count).map(keep).collect()
+    };
+    let lists = tokio::spawn(reader::read_along(Arc::clone(run), Topic::Lists));
+    let outputs = tokio::spawn(reader::read_along(Arc::clone(run), Topic::Outputs));
+    let mut ending_with_load = seats(Role::Appender, plan.producers);
+    let jobs = seats(Role::Job, plan.group);
+    let trapping = tokio::spawn(outages::set_traps(Arc::clone(run)));
+    if plan.is_tiered() {
+        ending_with_load.spawn(reader::read_old_records(Arc::clone(run)));
     }
+    let loading = run.sleep_unless_over(plan.duration).map(Ok);
+    cluster.disturb(run, loading).await?;
+    run.events().recoveries = cluster.recoveries();
+    // The load goes on until all required scenarios have occurred.
+    let is_covered = || run.is_over() || report::not_tested(run).is_empty();
+    waiting::until(PROGRESS_TIMEOUT, is_covered).await;
+    run.end_load();
+    ensure_not_interrupted()?;
+
+    progress.step("catching up and reading all", plan.duration / 10);
+    trapping.await.context("the traps' task panicked")?;
+    cluster.wait_until_in_sync().await?;
+    join(ending_with_load).await?;
+    let lists = lists.await.context("a reader panicked")??;
+    let outputs = outputs.await.context("a reader panicked")??;
+    catch_up(run, lists, outputs).await?;
+    run.caught_up.store(true, Ordering::Relaxed);
+    join(jobs).await?;
+
+    if plan.cluster.is_none() {
+        // Restart first, so that the final read checks the recovered state.
+        cluster.kill_and_restart_one().await?;
+        read_last(run).await?;
+        return cluster.stop_one().await.map(|()| None);
+    }
+    let (topic, mut faults) = (Topic::Lists.name(), Faults::default());
+    cluster.wait_until_tiered(topic).await?;
+    read_last(run).await?;
+    let compared = cluster.stop_and_compare(topic, &mut faults).await;
+    run.faults().add(faults);
+    compared.map(Some)
 }
 
 async fn read_last(run: &Run) -> Result<()> {
     for topic in [Topic::Lists, Topic::Outputs] {
         let mut reader = Reader::of_all(run, topic, Pass::Last).await?;
         reader.read_to_the_end(run).await?;
-    }
-    Ok(())
-}
-
-/// Stops the load once all required scenarios have occurred, or on timeout.
-async fn wait_for_all_events(run: &Run) {
-    let began = Instant::now();
-    while !run.is_over()
-        && began.elapsed() < PROGRESS_TIMEOUT
-        && !report::not_tested(run).is_empty()
-    {
-        run.sleep_unless_over(10 * CHECK_INTERVAL).await;
-    }
-    run.over.store(true, Ordering::Relaxed);
-}
-
-async fn join_all(seats: Vec<JoinHandle<Result<()>>>) -> Result<()> {
-    for supervisor in seats {
-        supervisor.await.context("a seat's task panicked")??;
     }
     Ok(())
 }

@@ -1,15 +1,13 @@
-//! Schedules broker kills and delayed requests.
+//! Schedules the delayed requests.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Result, ensure};
 use corelog_protocol::native::ApiKey;
 use rand::Rng;
 
+use super::Run;
 use super::proxy::Trap;
-use super::{CHECK_INTERVAL, PROGRESS_TIMEOUT, Run};
-use crate::broker::BrokerProcess;
 
 /// The APIs to delay, in rotation.
 pub(super) const TRAPPED: [ApiKey; 3] = [
@@ -26,7 +24,9 @@ const TRAPS_FOR_AN_ID: u32 = 50;
 const LONGEST_DELAY_LOG2: f64 = 9.0;
 
 pub(super) async fn set_traps(run: Arc<Run>) {
-    let Some(proxy) = &run.proxy else { return };
+    let Some(proxy) = &run.workload.proxy else {
+        return;
+    };
     let mut random = run.random("traps");
     for api in TRAPPED.into_iter().cycle() {
         run.sleep_unless_over(TRAP_EVERY).await;
@@ -48,46 +48,4 @@ pub(super) async fn set_traps(run: Arc<Run>) {
         }
     }
     proxy.remove_traps();
-}
-
-/// Kills the broker repeatedly, each time after something was committed. Gives it back at the end.
-pub(super) fn kill(run: &Run, mut broker: BrokerProcess) -> Result<BrokerProcess> {
-    let Some(every) = run.plan.kill_every else {
-        return Ok(broker);
-    };
-    let mut random = run.random("kills");
-    await_commit(run, &mut broker)?;
-    loop {
-        let due = Instant::now() + every.mul_f64(random.random_range(0.5..1.5));
-        while Instant::now() < due && !run.is_over() {
-            std::thread::sleep(CHECK_INTERVAL);
-        }
-        if run.is_over() {
-            return Ok(broker);
-        }
-        let killed = Instant::now();
-        broker.kill_and_restart()?;
-        run.events().kills += 1;
-        if await_commit(run, &mut broker)? {
-            run.events().recoveries.push(killed.elapsed());
-        }
-    }
-}
-
-/// False if the run has ended first.
-fn await_commit(run: &Run, broker: &mut BrokerProcess) -> Result<bool> {
-    let (began, before) = (Instant::now(), run.events().commits);
-    while run.events().commits == before {
-        if run.is_over() {
-            return Ok(false);
-        }
-        broker.ensure_alive()?;
-        ensure!(
-            began.elapsed() < PROGRESS_TIMEOUT,
-            "no transaction was committed for {} s after the broker had started",
-            PROGRESS_TIMEOUT.as_secs()
-        );
-        std::thread::sleep(Duration::from_millis(2));
-    }
-    Ok(true)
 }

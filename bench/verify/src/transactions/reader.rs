@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
-use corelog_client::{Consumer, Offset, SeekTo, TopicPartition};
-use corelog_testbed::interrupt;
+use anyhow::{Context, Result};
+use corelog_client::Consumer;
 use rand::Rng;
+use rand::rngs::StdRng;
 
 use super::history::{Cursor, Pass};
-use super::{CHECK_INTERVAL, PROGRESS_TIMEOUT, Run, Topic};
+use super::{CHECK_INTERVAL, Run, Topic};
 use crate::cluster::SEEK_INTERVAL;
-use crate::faults::FaultKind;
+use crate::reading::{FinalRead, consumer_at};
 
 pub(super) struct Reader {
     consumer: Consumer,
@@ -41,12 +41,7 @@ pub(super) async fn read_old_records(run: Arc<Run>) -> Result<()> {
             let ends = run.history().read_until();
             let offsets = ends.into_iter().map(|end| random.random_range(0..=end));
             let places: Vec<_> = offsets.enumerate().collect();
-            let mode = if random.random() {
-                "fetch"
-            } else {
-                "subscribe"
-            };
-            let mut reader = Reader::new(&run, Topic::Lists, Pass::Along, mode, &places).await?;
+            let mut reader = Reader::of_lists(&run, &mut random, &places).await?;
             let began = Instant::now();
             while began.elapsed() < SEEK_INTERVAL && !run.is_over() {
                 reader.poll(&run, CHECK_INTERVAL).await?;
@@ -60,12 +55,24 @@ pub(super) async fn read_old_records(run: Arc<Run>) -> Result<()> {
 impl Reader {
     /// Reads all partitions from the beginning.
     pub(super) async fn of_all(run: &Run, topic: Topic, pass: Pass) -> Result<Self> {
-        let places: Vec<_> = (0..run.partitions(topic).len()).map(|it| (it, 0)).collect();
+        let places = Vec::from_iter((0..run.plan.partitions.try_into()?).map(|it| (it, 0)));
         Self::new(run, topic, pass, "subscribe", &places).await
     }
 
-    /// `places`: the partitions to read, each with its first offset.
-    pub(super) async fn new(
+    /// Reads along, in either fetch mode. `places`: the partitions, each with its first offset.
+    pub(super) async fn of_lists(
+        run: &Run,
+        random: &mut StdRng,
+        places: &[(usize, u64)],
+    ) -> Result<Self> {
+        let mode = match random.random() {
+            true => "fetch",
+            false => "subscribe",
+        };
+        Self::new(run, Topic::Lists, Pass::Along, mode, places).await
+    }
+
+    async fn new(
         run: &Run,
         topic: Topic,
         pass: Pass,
@@ -75,33 +82,25 @@ impl Reader {
         let config = run
             .config()
             .set("isolation.level", "read_committed")
-            .set("fetch.mode", fetch_mode)
-            // An out-of-range position must surface as an error.
-            .set("auto.offset.reset", "none");
-        let consumer = Consumer::new(&config).await;
-        let mut consumer = consumer.context("cannot start a reader")?;
-        let all = run.partitions(topic);
-        let assigned: Vec<_> = places.iter().map(|it| all[it.0].clone()).collect();
-        consumer.assign(&assigned).await?;
-        let mut next = vec![0; all.len()];
+            .set("fetch.mode", fetch_mode);
+        let all = run.partitions(topic.name());
+        let (mut next, mut assigned) = (vec![0; all.len()], Vec::new());
         for &(partition, offset) in places {
-            let at = SeekTo::Offset(Offset::new(offset.try_into()?));
-            consumer.seek(&all[partition], at).await?;
             next[partition] = offset;
+            assigned.push((all[partition].clone(), offset));
         }
         Ok(Self {
-            consumer,
+            consumer: consumer_at(config, assigned).await?,
             topic,
             pass,
             cursor: Cursor::new(pass, next),
         })
     }
 
-    /// Returns how many records there were.
-    pub(super) async fn poll(&mut self, run: &Run, timeout: Duration) -> Result<usize> {
+    pub(super) async fn poll(&mut self, run: &Run, timeout: Duration) -> Result<()> {
         let records = match self.consumer.poll(timeout).await {
             Ok(records) => records,
-            Err(error) if error.is_retriable() => return Ok(0),
+            Err(error) if error.is_retriable() => return Ok(()),
             Err(error) => return Err(error).context("a reader failed"),
         };
         let mut history = run.history();
@@ -114,51 +113,16 @@ impl Reader {
                 Topic::Outputs => history.output(self.pass, partition, offset, number),
             }
         }
-        Ok(records.len())
+        Ok(())
     }
 
     /// When no client writes any more: waits until no transaction is open, and reads all there is.
     pub(super) async fn read_to_the_end(&mut self, run: &Run) -> Result<()> {
-        for (partition, end) in self.stable_ends(run).await? {
-            let mut moved = Instant::now();
-            while self.consumer.position(&partition)? < Some(end) {
-                ensure!(!interrupt::requested(), "interrupted: nothing was verified");
-                ensure!(
-                    moved.elapsed() < PROGRESS_TIMEOUT,
-                    "a reader of {partition} is stuck at offset {:?}, though the last stable \
-                     offset is {end}",
-                    self.consumer.position(&partition)?
-                );
-                if self.poll(run, CHECK_INTERVAL).await? > 0 {
-                    moved = Instant::now();
-                }
-            }
+        let partitions = self.consumer.assignment();
+        let mut read = FinalRead::of_committed(run, &self.consumer, &partitions).await?;
+        while read.goes_on(&self.consumer)? {
+            self.poll(run, CHECK_INTERVAL).await?;
         }
         Ok(())
-    }
-
-    /// The last stable offsets, once they have reached the ends of their logs.
-    async fn stable_ends(&self, run: &Run) -> Result<Vec<(TopicPartition, Offset)>> {
-        let uncommitted = Consumer::new(&run.config()).await;
-        let uncommitted = uncommitted.context("cannot start a reader")?;
-        let partitions = self.consumer.assignment();
-        let began = Instant::now();
-        loop {
-            let stable = self.consumer.end_offsets(&partitions).await?;
-            let ends = uncommitted.end_offsets(&partitions).await?;
-            if stable != ends && began.elapsed() < PROGRESS_TIMEOUT {
-                tokio::time::sleep(CHECK_INTERVAL).await;
-                continue;
-            }
-            for partition in &partitions {
-                let (stable, end) = (stable.get(partition), ends.get(partition));
-                let (stable, end) = stable.zip(end).context("a partition without an end")?;
-                if stable != end {
-                    let what = || format!("{partition} is stable up to {stable} and ends at {end}");
-                    run.fault(FaultKind::Hanging, what);
-                }
-            }
-            return Ok(stable.into_iter().collect());
-        }
     }
 }

@@ -4,22 +4,23 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use corelog_collections::{DynSort, InsertAll};
+use corelog_collections::InsertAll;
 use corelog_protocol::native::ApiKey;
 use corelog_testbed::machine::peak_memory_bytes;
 use corelog_testbed::quantity::{ByteSize, Thousands};
 use serde::Serialize;
 
+use super::Run;
 use super::history::Totals;
 use super::outages::TRAPPED;
 use super::proxy::{DelayedRequestStats, Proxy};
 use super::supervisor::Role;
-use super::{Run, lock};
-use crate::cluster::ClusterReport;
+use crate::cluster::{Cluster, ClusterReport, Kills};
 use crate::faults::{FaultKind, Faults};
+use crate::outcome::Report;
 
 /// What has happened so far.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub(super) struct Events {
     /// This and the next three fields count appenders only.
     pub(super) commits: u64,
@@ -32,7 +33,6 @@ pub(super) struct Events {
     pub(super) processed: u64,
     /// Injected failures, each of which aborts a job's transaction.
     pub(super) functions_failed: u64,
-    pub(super) kills: u64,
     /// From a kill to the next commit.
     pub(super) recoveries: Vec<Duration>,
     pub(super) fenced_without_successor: u64,
@@ -103,7 +103,7 @@ impl Events {
 }
 
 pub(super) fn not_tested(run: &Run) -> Vec<String> {
-    let late = run.proxy.as_ref().map(Proxy::late);
+    let late = run.workload.proxy.as_ref().map(Proxy::late);
     run.events().lacking(late.as_ref())
 }
 
@@ -121,10 +121,8 @@ pub(crate) struct TransactionsReport {
     aborts_forced: u64,
     processed: u64,
     functions_failed: u64,
-    kills: u64,
-    /// From a kill to the next commit, at the median and at most.
-    recovery_median_ms: Option<f64>,
-    recovery_max_ms: Option<f64>,
+    #[serde(flatten)]
+    kills: Kills,
     appenders: ClientFaultStats,
     jobs: ClientFaultStats,
     fenced_without_successor: u64,
@@ -139,14 +137,11 @@ pub(crate) struct TransactionsReport {
 }
 
 impl TransactionsReport {
-    pub(super) fn of(run: &Run, cluster: Option<ClusterReport>, elapsed: Duration) -> Self {
+    pub(super) fn of(run: &Run, cluster: &Cluster, compared: Option<ClusterReport>) -> Self {
         let (totals, mut faults) = run.history().finish();
-        faults.add(lock(&run.faults).clone());
-        let (mut events, late) = (run.events().clone(), run.proxy.as_ref().map(Proxy::late));
+        faults.add(run.faults().clone());
+        let (events, late) = (run.events(), run.workload.proxy.as_ref().map(Proxy::late));
         events.evaluate(late.as_ref(), &mut faults);
-        events.recoveries.dyn_sort();
-        let recoveries = &events.recoveries;
-        let millis = |duration: &Duration| duration.as_secs_f64() * 1e3;
         Self {
             version: env!("CARGO_PKG_VERSION"),
             seed: run.plan.seed,
@@ -159,9 +154,7 @@ impl TransactionsReport {
             aborts_forced: events.aborts_forced,
             processed: events.processed,
             functions_failed: events.functions_failed,
-            kills: events.kills,
-            recovery_median_ms: recoveries.get(recoveries.len() / 2).map(millis),
-            recovery_max_ms: recoveries.last().map(millis),
+            kills: Kills::of(cluster),
             appenders: events.appenders,
             jobs: events.jobs,
             fenced_without_successor: events.fenced_without_successor,
@@ -170,15 +163,11 @@ impl TransactionsReport {
                 .flatten()
                 .map(|(api, it)| (api.to_string(), *it))
                 .insert_all(),
-            cluster,
+            cluster: compared,
             peak_memory_bytes: peak_memory_bytes(),
-            elapsed_s: elapsed.as_secs_f64(),
+            elapsed_s: run.epoch.elapsed().as_secs_f64(),
             faults,
         }
-    }
-
-    pub(crate) fn is_good(&self) -> bool {
-        self.faults.is_empty()
     }
 
     fn write_work(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -211,8 +200,9 @@ impl TransactionsReport {
     }
 
     fn write_mishaps(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "broker        killed {} times", self.kills)?;
-        if let (Some(median), Some(max)) = (self.recovery_median_ms, self.recovery_max_ms) {
+        let kills = self.kills;
+        write!(out, "broker        killed {} times", kills.kills)?;
+        if let (Some(median), Some(max)) = (kills.recovery_median_ms, kills.recovery_max_ms) {
             write!(
                 out,
                 "; the next commit after {median:.0} ms, at most {max:.0} ms"
@@ -243,6 +233,12 @@ impl TransactionsReport {
     }
 }
 
+impl Report for TransactionsReport {
+    fn faults(&self) -> &Faults {
+        &self.faults
+    }
+}
+
 impl fmt::Display for TransactionsReport {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
@@ -266,7 +262,7 @@ impl fmt::Display for TransactionsReport {
         if let Some(bytes) = self.peak_memory_bytes {
             write!(out, ", and {} MiB without the broker", bytes >> 20)?;
         }
-        if !self.is_good() {
+        if !self.faults.is_empty() {
             return write!(out, "\n\n{}", self.faults);
         }
         writeln!(

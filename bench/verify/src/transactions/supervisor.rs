@@ -13,6 +13,7 @@ use super::client::{Client, ClientCommand, ClientControl, ClientExit};
 use super::history::Owner;
 use super::{CHECK_INTERVAL, PROGRESS_TIMEOUT, Run, TIMEOUT, appender, job};
 use crate::faults::FaultKind;
+use crate::waiting::until;
 
 /// Longer than the transaction and session timeouts.
 const STALL: Duration = TIMEOUT.saturating_add(Duration::from_secs(1));
@@ -124,7 +125,10 @@ impl Supervisor {
                     Role::Appender => appender::work(&run, owner, link).await,
                     Role::Job => job::work(&run, owner, link).await,
                 })?;
-            until(|| client.has_its_id() || client.has_ended()).await;
+            until(PROGRESS_TIMEOUT, || {
+                client.has_its_id() || client.has_ended()
+            })
+            .await;
             if client.has_its_id() {
                 return Ok(client);
             }
@@ -179,7 +183,8 @@ impl Supervisor {
     /// A job learns that it is fenced only when it has something to write, which it may not have
     /// after the load.
     async fn await_fence(&self, zombie: Client) -> Result<()> {
-        if !until(|| zombie.has_ended() || self.run.is_over()).await {
+        let is_done = || zombie.has_ended() || self.run.is_over();
+        if !until(PROGRESS_TIMEOUT, is_done).await {
             self.run.fault(FaultKind::NotFenced, || {
                 let (name, seconds) = (self.name(), PROGRESS_TIMEOUT.as_secs());
                 format!("a zombie of {name} is at work {seconds} s after its successor began")
@@ -210,7 +215,7 @@ impl Supervisor {
     /// `None` if it has failed, which is noted as a fault.
     async fn ending_of(&self, client: Client) -> Result<Option<ClientExit>> {
         ensure!(
-            until(|| client.has_ended()).await,
+            until(PROGRESS_TIMEOUT, || client.has_ended()).await,
             "a client of {} has made no progress for {} s",
             self.name(),
             PROGRESS_TIMEOUT.as_secs()
@@ -221,16 +226,4 @@ impl Supervisor {
         };
         Ok(client.ending().inspect_err(failed).ok())
     }
-}
-
-/// Waits for `holds`. Returns false on timeout or interrupt.
-async fn until(holds: impl Fn() -> bool) -> bool {
-    let began = Instant::now();
-    while !holds() {
-        if began.elapsed() > PROGRESS_TIMEOUT || interrupt::requested() {
-            return false;
-        }
-        tokio::time::sleep(CHECK_INTERVAL / 4).await;
-    }
-    true
 }

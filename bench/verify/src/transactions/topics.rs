@@ -2,9 +2,10 @@
 //! days.
 
 use anyhow::{Context, Result};
-use corelog_client::{Admin, ConfigChange, Durability, NewTopic, Producer};
+use corelog_client::{Admin, ConfigChange, Producer};
 
 use super::Run;
+use crate::VerifyPlan;
 use crate::cluster::tiered_topic_configs;
 
 /// Small enough for transactions and their indexes to span segments.
@@ -34,31 +35,15 @@ impl Topic {
         }
     }
 
-    fn to_create(self, run: &Run) -> NewTopic {
+    fn configs(self, plan: &VerifyPlan) -> Vec<(&str, &str)> {
         // Transactions must be durable at any topic durability, so test the weakest and the
-        // strongest.
-        let (durability, policy) = match self {
-            Self::Lists => (Durability::Memory, "delete"),
-            Self::Outputs => (Durability::Sync, "compact"),
+        // strongest. A compacted topic cannot be tiered.
+        let (durability, policy, tiered) = match self {
+            Self::Lists => ("memory", "delete", tiered_topic_configs(plan)),
+            Self::Outputs => ("sync", "compact", [].as_slice()),
         };
-        let durability = run.plan.durability.unwrap_or(durability).to_string();
-        let configs = [
-            ("durability", durability.as_str()),
-            ("cleanup.policy", policy),
-            SEGMENTS,
-            SOON_COMPACTED,
-        ];
-        let mut configs = Vec::from(configs.map(|(key, it)| (key.into(), it.into())));
-        // A compacted topic cannot be tiered.
-        if self == Self::Lists {
-            configs.extend(tiered_topic_configs(&run.plan));
-        }
-        NewTopic {
-            name: self.name().to_owned(),
-            partitions: Some(run.plan.partitions),
-            replication_factor: None,
-            configs,
-        }
+        let own = [("durability", durability), ("cleanup.policy", policy)];
+        [&own, &[SEGMENTS, SOON_COMPACTED], tiered].concat()
     }
 }
 
@@ -66,8 +51,8 @@ pub(super) async fn create(run: &Run) -> Result<()> {
     let admin = Admin::new(&run.config()).await;
     let admin = admin.context("cannot reach the broker")?;
     for topic in [Topic::Lists, Topic::Outputs] {
-        let created = corelog_testbed::topics::create(&admin, &topic.to_create(run)).await;
-        created.context("cannot create a topic")?;
+        let configs = topic.configs(&run.plan);
+        run.create_topic(topic.name(), &configs).await?;
     }
     // The broker creates internal topics on the first coordinator lookup.
     let producer = Producer::new(&run.config().set("transactional.id", "first")).await;

@@ -5,29 +5,34 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use corelog_client::{Acks, Delivery, PartitionIndex, Producer, ProducerRecord};
+use corelog_client::{
+    Acks, Delivery, PartitionIndex, ProduceError, Producer, ProducerRecord, RecordMetadata,
+};
+use corelog_protocol::partition_for_key;
 use corelog_testbed::payload::{Payloads, Stamp};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::task::JoinSet;
 
-use super::Run;
+use super::{Run, key_name};
 use crate::faults::FaultKind;
 use crate::history::{Outcome, RecordId};
-use crate::load::{key_name, record_delivery};
+use crate::index;
 
 /// Records of one producer that wait to be acknowledged, at most.
 const IN_FLIGHT: usize = 20_000;
 /// Interval between checks for due records.
 const TICK: Duration = Duration::from_millis(2);
-/// Well below a segment.
+/// Well below a segment of a cluster's topic.
 const BATCH_BYTES: usize = 64 << 10;
+/// How long a producer may take to end: records wait for two minutes at most.
+const CLOSING: Duration = Duration::from_secs(130);
 
 pub(super) async fn start(run: &Arc<Run>) -> Result<JoinSet<Result<()>>> {
-    let config = run
-        .config()
-        .set("acks", run.plan.acks)
-        .set("batch.size", BATCH_BYTES);
+    let mut config = run.config().set("acks", run.plan.acks);
+    if !run.is_keyed() {
+        config = config.set("batch.size", BATCH_BYTES);
+    }
     let config = match run.plan.acks {
         Acks::All => config.set("enable.idempotence", true),
         // Without idempotence, only this keeps retries in order.
@@ -45,7 +50,7 @@ pub(super) async fn start(run: &Arc<Run>) -> Result<JoinSet<Result<()>>> {
 /// Sends at the run's pace until it ends, and waits for every response.
 async fn produce(run: Arc<Run>, producer: Producer, number: u16) -> Result<()> {
     let plan = &run.plan;
-    let mut payloads = Payloads::new(plan.record_size);
+    let mut payloads = run.payloads.clone();
     let mut keys = (usize::from(number)..plan.keys)
         .step_by(plan.producers)
         .cycle();
@@ -58,12 +63,12 @@ async fn produce(run: Arc<Run>, producer: Producer, number: u16) -> Result<()> {
     while !is_last {
         tokio::select! {
             Some((record, response)) = in_flight.next() => {
-                record_delivery(&mut run.history(), record, response, run.now());
+                settle(&run, record, response);
                 continue;
             }
             _ = ticks.tick() => {}
         }
-        is_last = run.over.load(Ordering::Relaxed);
+        is_last = run.is_over();
         due = (began.elapsed().as_secs_f64() * rate) as u64;
         while sent < due && in_flight.len() < IN_FLIGHT {
             let key = keys.next().context("a producer has keys")?;
@@ -72,17 +77,18 @@ async fn produce(run: Arc<Run>, producer: Producer, number: u16) -> Result<()> {
             sent += 1;
         }
     }
-    if sent < due / 2 {
+    if sent < due / 2 && !run.is_keyed() {
         let what = format!(
             "producer {number} could send {sent} of {due} records: lower --rate, or disturb less"
         );
-        run.fault(FaultKind::NotTested, what);
+        run.fault_now(FaultKind::NotTested, what);
     }
     while let Some((record, response)) = in_flight.next().await {
-        record_delivery(&mut run.history(), record, response, run.now());
+        settle(&run, record, response);
     }
-    run.retries
-        .fetch_add(producer.metrics().retries, Ordering::Relaxed);
+    let closed = producer.close(CLOSING).await;
+    closed.context("cannot end a producer")?;
+    run.counts().retries += producer.metrics().retries;
     Ok(())
 }
 
@@ -93,21 +99,44 @@ async fn send(
     number: u16,
     key: usize,
 ) -> Result<(RecordId, Option<Delivery>)> {
-    // So that every producer has keys in every partition.
-    let partition = key / run.plan.producers % usize::try_from(run.plan.partitions)?;
-    let record = run.history().send(number.into(), partition, run.now());
+    let (plan, name) = (&run.plan, key_name(key.try_into()?));
+    let mut to_send = ProducerRecord::to(&plan.topic).key(&name);
+    let (stream, partition) = if run.is_keyed() {
+        // The producer chooses the partition itself; the history checks that it chooses this one.
+        let partition = partition_for_key(name.as_bytes(), plan.partitions);
+        (key.try_into()?, partition)
+    } else {
+        // So that every producer has keys in every partition.
+        let partition = PartitionIndex::new(i32::try_from(key / plan.producers)? % plan.partitions);
+        to_send = to_send.partition(partition);
+        (number.into(), partition)
+    };
+    let record = run.history().send(stream, index(partition), run.now());
     let value = payloads.stamped(Stamp {
-        producer: number.into(),
+        producer: stream,
         sequence: record.number.into(),
         due: Duration::ZERO,
     });
-    let key = key_name(u32::try_from(key)?);
-    let partition = PartitionIndex::new(i32::try_from(partition)?);
-    let to_send = ProducerRecord::to(&run.topic).partition(partition);
-    let sent = producer.send(to_send.key(&key).value(value)).await;
+    let sent = producer.send(to_send.value(value)).await;
     if let Err(error) = &sent {
         run.history().settle(record, Outcome::Rejected);
-        run.fault(FaultKind::NotAcknowledged, format!("{record}: {error}"));
+        run.fault_now(FaultKind::NotAcknowledged, format!("{record}: {error}"));
     }
     Ok((record, sent.ok()))
+}
+
+/// Any failure is a fault: the client retries for two minutes, longer than any injected outage.
+fn settle(run: &Run, record: RecordId, response: Result<RecordMetadata, ProduceError>) {
+    match response.map(|it| it.offset.and_then(|it| u32::try_from(it.get()).ok())) {
+        Ok(Some(offset)) => {
+            let (mut history, at) = (run.history(), run.now());
+            history.settle(record, Outcome::Acknowledged { offset, at });
+            run.acknowledged.fetch_add(1, Ordering::Relaxed);
+        }
+        Ok(None) => {
+            let what = format!("{record} was acknowledged without its offset");
+            run.fault_now(FaultKind::InconsistentOffsets, what);
+        }
+        Err(error) => run.fault_now(FaultKind::NotAcknowledged, format!("{record}: {error}")),
+    }
 }
