@@ -14,25 +14,20 @@
 //! | `streams` | application and checker for `--streams` |
 //! | `faults`, `outcome` | the violations found, and what the caller shows |
 
-mod churn;
 mod cluster;
 mod faults;
 mod groups;
 mod history;
-mod members;
 mod options;
 mod outcome;
 mod plan;
 mod port;
 mod process;
-mod processed;
 mod reading;
 mod records;
 mod replicated;
-mod report;
 mod rig;
 mod run;
-mod store;
 mod streams;
 mod transactions;
 mod waiting;

@@ -1,6 +1,6 @@
 //! The exactly-once checker: models an external store that saves results and offsets atomically.
 
-use super::faults::{FaultKind, Faults};
+use crate::faults::{FaultKind, Faults};
 
 pub(crate) struct Store {
     /// The next offset of each partition.

@@ -1,6 +1,6 @@
 //! The at-least-once checker, for the group that commits after processing.
 
-use super::faults::{FaultKind, Faults};
+use crate::faults::{FaultKind, Faults};
 
 /// How often each record was processed, by partition and offset.
 pub(crate) struct Processed {

@@ -12,7 +12,7 @@ use corelog_client::{
     SeekTo, TopicPartition,
 };
 
-use super::groups::Groups;
+use super::Groups;
 use crate::faults::FaultKind;
 use crate::history::{RecordId, Stream};
 use crate::records::{POLL, Run};

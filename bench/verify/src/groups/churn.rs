@@ -10,7 +10,7 @@ use rand::{Rng, SeedableRng};
 use serde::Serialize;
 use tokio::task::JoinHandle;
 
-use super::groups::Groups;
+use super::Groups;
 use super::members::{self, Group, MemberControl};
 use crate::records::Run;
 

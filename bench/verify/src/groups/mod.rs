@@ -10,6 +10,12 @@
 //! | `processed`, `store` | what the two groups have processed |
 //! | `report` | the report |
 
+mod churn;
+mod members;
+mod processed;
+mod report;
+mod store;
+
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -18,25 +24,25 @@ use corelog_client::Admin;
 use corelog_testbed::security::client_config;
 use corelog_testbed::{interrupt, leftovers};
 
-use crate::churn::{self, Members};
 use crate::cluster::{Kills, session_settings};
 use crate::history::History;
-use crate::members::Group;
-use crate::processed::Processed;
 use crate::records::{CATCHING_UP, Run};
-use crate::report::VerifyReport;
 use crate::rig::{self, Rig};
-use crate::store::Store;
 use crate::{VerifyPlan, lock, waiting};
+use churn::Members;
+use members::Group;
+use processed::Processed;
+use report::VerifyReport;
+use store::Store;
 
 /// The group session timeout.
 const SESSION: Duration = Duration::from_secs(4);
 
 /// State shared by the members of both groups.
-pub(super) struct Groups {
-    pub(super) run: Arc<Run>,
-    pub(super) processed: Mutex<Processed>,
-    pub(super) store: Mutex<Store>,
+struct Groups {
+    run: Arc<Run>,
+    processed: Mutex<Processed>,
+    store: Mutex<Store>,
 }
 
 pub(crate) fn run(plan: &VerifyPlan) -> Result<VerifyReport> {
