@@ -1,7 +1,9 @@
-//! End-to-end tests of `--verify --cluster`. The runs are short: each fault occurs once or twice.
+//! End-to-end tests of `--verify`. The runs are short: each fault occurs once or twice.
 
-use std::process::Command;
+use std::fs;
+use std::process::{Command, Stdio};
 
+use corelog_harness::{signal, until};
 use serde_json::Value;
 
 /// The report of a run that must find no fault, and leave nothing behind.
@@ -61,6 +63,26 @@ fn a_damaged_and_a_rolled_back_directory_lose_nothing() {
     let damages: u64 = damages.map(|count| count.as_u64().unwrap()).sum();
     assert!(damages > 0);
     assert_eq!(damages, times(&report, "damage"));
+}
+
+#[test]
+fn a_single_broker_that_ends_by_itself_fails_the_run_which_keeps_its_directory() {
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let run = Command::new(env!("CARGO_BIN_EXE_corelog-bench"))
+        .args(["--verify", "--rate", "100", "--data-dir"])
+        .arg(dir.path())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let children = format!("/proc/{0}/task/{0}/children", run.id());
+    let broker = || fs::read_to_string(&children).unwrap();
+    until(|| !broker().is_empty());
+    signal("KILL", broker().trim());
+    let output = run.wait_with_output().unwrap();
+    let message = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(1), "{message}");
+    assert!(message.contains("has ended by itself"), "{message}");
+    assert_eq!(dir.path().read_dir().unwrap().count(), 1);
 }
 
 #[test]
