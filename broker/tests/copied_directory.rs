@@ -9,7 +9,9 @@ use std::process::Command;
 use corelog_protocol::ErrorCode;
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Cluster, Connect, NewTopicBuilder, batch_of, until};
+use crate::harness::{
+    BrokerProcess, Cluster, Connect, NewTopicBuilder, batch_of, copy_folder, until,
+};
 
 const SETTINGS: &str = "journal.file.bytes = '4 MiB'\njournal.files = 2\n";
 
@@ -96,11 +98,7 @@ fn a_broker_of_a_cluster_reports_a_copy_of_a_running_broker_as_a_power_cut() {
     cluster.kill(3);
     let original = cluster.root_dir().join("original");
     std::fs::rename(&dir, &original).unwrap();
-    let copied = Command::new("cp")
-        .arg("-a")
-        .args([&original, &dir])
-        .status();
-    assert!(copied.unwrap().success());
+    copy_folder(&original, &dir);
     cluster.run(&[3]);
     assert_eq!(boot_of(1), "-");
 }

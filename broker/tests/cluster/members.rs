@@ -1,11 +1,9 @@
 //! A cluster grows from one broker, changes its voters, and replaces a disk.
 
-use std::process::Command;
-
 use corelog_client::{AdminError, BrokerId, Drain};
 
 use super::users::{ALL as THREE, Operator, Traffic};
-use crate::harness::{Cluster, eventually};
+use crate::harness::{Cluster, copy_folder, eventually};
 
 const FOUR: [i32; 4] = [1, 2, 3, 4];
 
@@ -134,9 +132,7 @@ async fn a_removed_broker_joins_again_on_its_directory_only_if_it_was_drained_of
     let remove = async || admin.remove_broker(second).await.is_ok();
     eventually("it is removed", remove).await;
     let (directory, emptied) = (cluster.data_dir(2), cluster.root_dir().join("emptied"));
-    let mut copy = Command::new("cp");
-    copy.arg("-a").args([&directory, &emptied]);
-    assert!(copy.status().unwrap().success());
+    copy_folder(&directory, &emptied);
     cluster.run(&[2]);
     operator.sees(&[1, 2], &[1]).await;
     let new = Traffic::begin(&cluster, "new", 2).await;

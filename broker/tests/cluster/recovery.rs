@@ -1,23 +1,15 @@
 //! Nodes that return with their partitions but without valid quorum state.
 
 use std::fs;
-use std::path::Path;
-use std::process::Command;
 
 use corelog_broker::metadata_copy::MetadataCopy;
 use corelog_client::Admin;
 
 use super::users::{ALL, Operator, Traffic, config, says};
-use crate::harness::{Cluster, eventually};
+use crate::harness::{Cluster, copy_folder, eventually};
 
 fn copy_of(cluster: &Cluster, id: i32) -> MetadataCopy {
     MetadataCopy::open(&cluster.data_dir(id)).unwrap()
-}
-
-fn copy_directory(from: &Path, to: &Path) {
-    let _ = fs::remove_dir_all(to);
-    let copied = Command::new("cp").arg("-a").args([from, to]).status();
-    assert!(copied.unwrap().success());
 }
 
 fn assert_rejected(cluster: &mut Cluster, ids: &[i32], words: &str) {
@@ -61,13 +53,13 @@ async fn a_node_whose_metadata_is_lost_old_or_another_s_keeps_its_partitions() {
     let [own, other] = [1, 2].map(|id| cluster.data_dir(id).join("metadata"));
     let backup = cluster.root_dir().join("backup");
     cluster.stop(1);
-    copy_directory(&own, &backup);
+    copy_folder(&own, &backup);
     cluster.run(&[1]);
     operator.sees(&ALL, &ALL).await;
     let mut traffic = Traffic::begin(&cluster, "orders", 6).await;
 
     let lose = || fs::remove_dir_all(&own).unwrap();
-    let restore = || copy_directory(&backup, &own);
+    let restore = || copy_folder(&backup, &own);
     // By the second restore, the node that it brings back has been replaced.
     for harm in [&restore as &dyn Fn(), &lose, &restore] {
         cluster.kill(1);
@@ -80,7 +72,7 @@ async fn a_node_whose_metadata_is_lost_old_or_another_s_keeps_its_partitions() {
 
     cluster.kill(1);
     cluster.kill(2);
-    copy_directory(&other, &own);
+    copy_folder(&other, &own);
     assert_rejected(&mut cluster, &[1], "was copied from another data folder");
     copy_of(&cluster, 1).prepare_to_join().unwrap();
     cluster.run(&[2, 1]);
@@ -100,14 +92,14 @@ async fn a_restored_broker_serves_again_and_names_the_partitions_that_only_it_ha
     operator.sees(&ALL, &ALL).await;
     let (own, backup) = (cluster.data_dir(1), cluster.root_dir().join("backup"));
     cluster.stop(1);
-    copy_directory(&own, &backup);
+    copy_folder(&own, &backup);
     cluster.run(&[1]);
     operator.sees(&ALL, &ALL).await;
     let homes = operator.create("orders", 3).await;
     let index = homes.iter().position(|home| *home == 1).unwrap();
 
     cluster.stop(1);
-    copy_directory(&backup, &own);
+    copy_folder(&backup, &own);
     cluster.run(&[1]);
     operator.sees(&ALL, &ALL).await;
     says(&cluster, 1, &format!("no other replica (orders-{index})")).await;

@@ -2,7 +2,6 @@
 //! nothing else.
 
 use std::fs;
-use std::process::Command;
 use std::time::Duration;
 
 use corelog_protocol::native::{FetchPartition, FetchRequest, FetchResponse};
@@ -10,7 +9,7 @@ use corelog_protocol::{DeleteUntil, ErrorCode, IsolationLevel, Offset, Partition
 use tempfile::TempDir;
 
 use super::fixture::*;
-use crate::harness::{BrokerProcess, Connect, values_in};
+use crate::harness::{BrokerProcess, Connect, copy_folder, values_in};
 
 /// Scenario: the store's folder is unmounted. Objects put into the empty mount point would vanish
 /// with the next mount, after their segments were deleted.
@@ -142,11 +141,7 @@ fn a_start_marker_explains_a_gap_and_makes_no_consumer_skip() {
     wait_until(|| listed(&broker, "orders", EARLIEST_PENDING_UPLOAD) == 95);
     wait_for_local_start(&broker, "orders", 57);
     broker.stop_cleanly();
-    let copied = Command::new("cp")
-        .arg("-a")
-        .args([&metadata, &older])
-        .status();
-    assert!(copied.unwrap().success());
+    copy_folder(&metadata, &older);
 
     let broker = start();
     let until = DeleteUntil::Offset(Offset::new(25));
@@ -182,11 +177,7 @@ fn objects_that_the_metadata_has_forgotten_are_found_again() {
     fill(&mut broker.connect(), topic, 0..60);
     wait_for_local_start(&broker, "orders", 1);
     broker.stop_cleanly();
-    let copied = Command::new("cp")
-        .arg("-a")
-        .args([&metadata, &older])
-        .status();
-    assert!(copied.unwrap().success());
+    copy_folder(&metadata, &older);
 
     let broker = start();
     fill(&mut broker.connect(), topic, 60..200);

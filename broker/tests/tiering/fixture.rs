@@ -4,7 +4,6 @@ use std::fs;
 use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,6 +20,7 @@ use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{Compression, ErrorCode, Offset, Timestamp, TopicId};
 use tempfile::TempDir;
 
+pub(super) use crate::harness::copy_folder;
 use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, holds_in_time, values_in};
 use crate::kafka::KafkaClient;
 
@@ -211,11 +211,6 @@ pub(super) fn listed(broker: &BrokerProcess, name: &str, timestamp: i64) -> i64 
 pub(super) fn wait_for_local_start(broker: &BrokerProcess, name: &str, offset: i64) {
     let has_passed = holds_in_time(|| listed(broker, name, EARLIEST_LOCAL) >= offset);
     assert!(has_passed, "{}", broker.stderr_text());
-}
-
-pub(super) fn copy_folder(from: &Path, to: &Path) {
-    let copied = Command::new("cp").arg("-aT").args([from, to]).status();
-    assert!(copied.unwrap().success());
 }
 
 /// Takes the store's lease with the code that `/health` shows.

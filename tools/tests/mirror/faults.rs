@@ -1,10 +1,10 @@
 //! Whatever happens to the source, a mirror keeps its records, and the other mirrors continue.
 
 use std::fs;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use corelog_client::{Admin, ClientConfig, NewTopic};
-use corelog_harness::{Cluster, holds_in_time, until};
+use corelog_harness::{Cluster, copy_folder, holds_in_time, until};
 
 use super::Site;
 use super::unreliable_source::UnreliableSource;
@@ -20,14 +20,7 @@ fn a_source_that_lost_its_tail_stops_the_mirror_for_good() {
     );
     let [data, backup] = ["data", "backup"].map(|it| source.dir.path().join(it));
     source.broker.process().pause();
-    assert!(
-        Command::new("cp")
-            .arg("-a")
-            .args([&data, &backup])
-            .status()
-            .unwrap()
-            .success()
-    );
+    copy_folder(&data, &backup);
     source.broker.process().resume();
     let copier = target.mirror(&source, "");
     for topic in ["regrown", "shorter"] {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use corelog_client::{ClientConfig, Producer, ProducerRecord};
+pub(super) use corelog_harness::copy_folder;
 use corelog_harness::{Cluster, holds_in_time};
 use serde_json::Value;
 use tokio::runtime::Runtime;
@@ -326,21 +327,6 @@ pub(super) fn files_in(dir: &Path) -> Vec<PathBuf> {
     let mut files = Vec::from_iter(fs::read_dir(dir).unwrap().map(|it| it.unwrap().path()));
     files.sort();
     files
-}
-
-/// Makes `to` a copy of `from`.
-pub(super) fn copy_folder(from: &Path, to: &Path) {
-    if to.exists() {
-        fs::remove_dir_all(to).unwrap();
-    }
-    assert!(
-        Command::new("cp")
-            .arg("-a")
-            .args([from, to])
-            .status()
-            .unwrap()
-            .success()
-    );
 }
 
 /// Changes the byte in the middle.
