@@ -8,9 +8,8 @@ mod log_dirs;
 mod polled_producer;
 pub(super) mod security;
 pub(crate) mod settings;
-pub(super) mod timed_producer;
 
-use std::collections::HashMap;
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, mpsc};
 use std::time::{Duration, Instant};
@@ -18,8 +17,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Error, Result, bail, ensure};
 use corelog_client::{Offset, PartitionIndex, TopicPartition};
 use corelog_protocol::{Durability, ErrorCode};
-use corelog_testbed::latency::Latencies;
-use corelog_testbed::payload::KEY;
 use corelog_testbed::replication::Replication;
 use corelog_testbed::topics::Change;
 use futures_util::FutureExt;
@@ -40,11 +37,12 @@ use tokio::sync::Notify;
 
 use self::log_dirs::LogDirs;
 use self::polled_producer::PolledProducer;
+use super::ack_tracker::AckTracker;
 use super::settings::Properties;
-use super::{ExistingTopic, FreeBytes, Pauses, Received, SenderOptions, TopicOptions};
+use super::{ExistingTopic, FreeBytes, Received, Record, SenderOptions, Times, TopicOptions};
 
 /// How long a broker may take to respond.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for DescribeConfigs.
 const SETTINGS: Duration = Duration::from_secs(10);
 /// Records of one poll, at most.
@@ -75,40 +73,28 @@ impl ProducerContext<NoCustomPartitioner> for Acknowledgements {
         let reported = &self.0;
         if let Err((error, _)) = result {
             reported.failed.get_or_init(|| error.clone());
+        } else {
+            if timed > 0 {
+                // Nobody listens once the sender is dropped.
+                let _sent = reported.timed.send((timed, Instant::now()));
+            }
+            reported.acknowledged.fetch_add(1, Ordering::Release);
         }
-        if timed > 0 {
-            // Nobody listens once the sender is dropped.
-            let _sent = reported.timed.send((timed, Instant::now()));
-        }
-        reported.acknowledged.fetch_add(1, Ordering::Release);
         reported.news.notify_one();
     }
 }
 
-/// A producer that tracks its acknowledgements.
-pub struct KafkaSender<'a> {
+pub(super) struct KafkaSender {
     producer: PolledProducer<Acknowledgements>,
-    has_keys: bool,
     told: Arc<DeliveryReports>,
     acknowledged_at: mpsc::Receiver<(usize, Instant)>,
-    sent: u64,
-    acknowledged: u64,
-    pauses: Pauses,
-    /// Numbers the timed records, from 1 on.
-    timed: usize,
-    times_next: Option<Instant>,
-    sent_at: HashMap<usize, Instant>,
-    latencies: Latencies,
-    progress: &'a AtomicU64,
-    record_bytes: u64,
+    /// Of the timed records from the oldest unacknowledged one on, which has `first_number`.
+    times: VecDeque<Option<Times>>,
+    first_number: usize,
 }
 
-impl<'a> KafkaSender<'a> {
-    pub(crate) fn new(
-        servers: &str,
-        options: &SenderOptions,
-        progress: &'a AtomicU64,
-    ) -> Result<Self> {
+impl KafkaSender {
+    pub(super) fn new(servers: &str, options: &SenderOptions) -> Result<Self> {
         let (timed, acknowledged_at) = mpsc::channel();
         let told = Arc::new(DeliveryReports {
             acknowledged: AtomicU64::new(0),
@@ -121,77 +107,48 @@ impl<'a> KafkaSender<'a> {
         let producer = producer.context("cannot start a producer")?;
         Ok(Self {
             producer: PolledProducer::new(producer, options.producers)?,
-            has_keys: options.has_keys,
             told,
             acknowledged_at,
-            sent: 0,
-            acknowledged: 0,
-            pauses: Pauses::since(Instant::now()),
-            timed: 0,
-            times_next: None,
-            sent_at: HashMap::new(),
-            latencies: Latencies::new(),
-            progress,
-            record_bytes: options.record_size as u64,
+            times: VecDeque::new(),
+            first_number: 1,
         })
     }
 
-    pub(crate) async fn prepare(&self, topic: &str) -> Result<()> {
-        let known = self
-            .producer
-            .get()
-            .client()
-            .fetch_metadata(Some(topic), RESPONSE_TIMEOUT);
-        known.context("no metadata of the topic")?;
+    pub(super) fn prepare(&self, topic: &str) -> Result<()> {
+        let client = self.producer.get().client();
+        client.fetch_metadata(Some(topic), RESPONSE_TIMEOUT)?;
         Ok(())
     }
 
-    pub(crate) async fn send(
+    pub(super) async fn send(
         &mut self,
         topic: &str,
-        partition: Option<PartitionIndex>,
-        value: &[u8],
+        record: Record<'_>,
+        acks: &mut AckTracker<'_>,
     ) -> Result<()> {
-        let timed = match self.times_next.take() {
-            Some(now) => {
-                self.timed += 1;
-                self.sent_at.insert(self.timed, now);
-                self.timed
-            }
-            None => 0,
-        };
-        let mut record = BaseRecord::with_opaque_to(topic, timed).payload(value);
-        record.key = self.has_keys.then(|| &value[..KEY]);
-        record.partition = partition.map(PartitionIndex::get);
-        let sent = self.producer.send(record).await;
-        sent.with_context(|| format!("record {} was refused", self.sent))?;
-        self.sent += 1;
-        Ok(())
+        let mut number = 0;
+        if record.times.is_some() {
+            number = self.first_number + self.times.len();
+            self.times.push_back(record.times);
+        }
+        let mut message = BaseRecord::with_opaque_to(topic, number).payload(record.value);
+        message.key = record.key;
+        message.partition = record.partition.map(PartitionIndex::get);
+        let sent = self.producer.send(message).await;
+        sent.with_context(|| format!("record {} was refused", acks.sent))
     }
 
-    pub(crate) fn acknowledged(&self) -> u64 {
-        self.acknowledged
-    }
-
-    pub(crate) fn pauses(&mut self) -> &mut Pauses {
-        &mut self.pauses
-    }
-
-    pub(crate) fn time_next(&mut self, now: Instant) {
-        self.times_next = Some(now);
-    }
-
-    pub(crate) async fn take_ready(&mut self) -> Result<()> {
-        let acknowledged = self.told.acknowledged.load(Ordering::Acquire);
-        let news = acknowledged - self.acknowledged;
-        self.acknowledged = acknowledged;
-        self.pauses.record(news, Instant::now());
-        self.progress
-            .fetch_add(news * self.record_bytes, Ordering::Relaxed);
-        for (number, at) in self.acknowledged_at.try_iter() {
-            if let Some(sent_at) = self.sent_at.remove(&number) {
-                self.latencies.record(at.saturating_duration_since(sent_at));
-            }
+    pub(super) async fn take_ready(&mut self, acks: &mut AckTracker<'_>) -> Result<()> {
+        // The count is read first, so that every record in it has its time in the channel.
+        acks.enter(self.told.acknowledged.load(Ordering::Acquire) - acks.acknowledged);
+        for (number, arrived) in self.acknowledged_at.try_iter() {
+            let times = self.times[number - self.first_number].take();
+            let times = times.expect("a record is acknowledged once");
+            acks.arrivals.push((times, arrived));
+        }
+        while self.times.front().is_some_and(Option::is_none) {
+            self.times.pop_front();
+            self.first_number += 1;
         }
         match self.told.failed.get() {
             Some(error) => bail!("a record was not acknowledged: {error}"),
@@ -199,33 +156,13 @@ impl<'a> KafkaSender<'a> {
         }
     }
 
-    pub(crate) async fn take_all(&mut self) -> Result<()> {
-        let reported = Arc::clone(&self.told);
-        loop {
-            let news = reported.news.notified();
-            self.take_ready().await?;
-            if self.acknowledged == self.sent {
-                return Ok(());
-            }
-            let waited = tokio::time::timeout(RESPONSE_TIMEOUT, news).await;
-            waited.with_context(|| {
-                format!(
-                    "{} records were not acknowledged",
-                    self.sent - self.acknowledged
-                )
-            })?;
-        }
+    pub(super) async fn take_next(&mut self, acks: &mut AckTracker<'_>) -> Result<()> {
+        self.told.news.notified().await;
+        self.take_ready(acks).await
     }
 
-    /// Only waits: librdkafka sends on its own after the linger time.
-    pub(crate) async fn flush(&mut self) -> Result<()> {
-        self.take_all().await
-    }
-
-    pub(crate) async fn close(mut self) -> Result<Latencies> {
-        self.take_ready().await?;
-        self.producer.close().await?;
-        Ok(self.latencies)
+    pub(super) async fn close(self) -> Result<()> {
+        self.producer.close().await
     }
 }
 

@@ -1,6 +1,12 @@
 //! A common interface to the clients of all targets: send records with ordered acknowledgements,
 //! and read from given offsets.
 
+#![allow(
+    irrefutable_let_patterns,
+    unreachable_patterns,
+    reason = "the other clients are features"
+)]
+
 mod ack_tracker;
 pub(crate) mod group_member;
 #[cfg(feature = "kafka")]
@@ -12,19 +18,21 @@ mod pauses;
 #[cfg(feature = "redis")]
 pub(crate) mod redis;
 pub mod settings;
-pub(crate) mod timed_producer;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use corelog_client::{ClientConfig, Offset, PartitionIndex, TopicPartition};
 use corelog_protocol::Durability;
-use corelog_testbed::latency::Latencies;
+use corelog_testbed::payload::KEY;
 use corelog_testbed::replication::Replication;
 use corelog_testbed::security::client_config;
+use futures_util::future::join;
 
 use crate::servers::Servers;
+use ack_tracker::AckTracker;
 pub(crate) use pauses::Pauses;
 pub use settings::ClientDescription;
 use settings::Properties;
@@ -138,101 +146,218 @@ pub struct Received {
     pub(crate) bytes: u64,
 }
 
+/// A record that is to be sent.
+#[derive(Clone, Copy, Default)]
+pub struct Record<'a> {
+    /// `None`: a partition of the producer's choice.
+    pub(crate) partition: Option<PartitionIndex>,
+    pub(crate) key: Option<&'a [u8]>,
+    pub(crate) value: &'a [u8],
+    /// Makes the record a timed one: [`Sender::arrivals`] returns these with its acknowledgement.
+    pub(crate) times: Option<Times>,
+}
+
+impl<'a> Record<'a> {
+    #[inline]
+    pub fn new(partition: Option<PartitionIndex>, value: &'a [u8]) -> Self {
+        Self {
+            partition,
+            value,
+            ..Self::default()
+        }
+    }
+
+    /// See [`SenderOptions::has_keys`].
+    #[inline]
+    fn with_own_key(mut self, has_keys: bool) -> Self {
+        if has_keys {
+            self.key = Some(&self.value[..KEY]);
+        }
+        self
+    }
+}
+
+/// When a record was due, and when it was given to the client. Both count from the start of a load.
+#[derive(Clone, Copy)]
+pub(crate) struct Times {
+    pub(crate) due: Duration,
+    pub(crate) sent: Duration,
+}
+
 /// A producer that tracks its acknowledgements.
-pub enum Sender<'a> {
-    Native(native::NativeSender<'a>),
+pub struct Sender<'a> {
+    client: Producer,
+    acks: AckTracker<'a>,
+    has_keys: bool,
+}
+
+enum Producer {
+    Native(native::NativeSender),
     #[cfg(feature = "kafka")]
-    Kafka(kafka::KafkaSender<'a>),
+    Kafka(kafka::KafkaSender),
     #[cfg(feature = "nats")]
-    Nats(nats::NatsSender<'a>),
+    Nats(nats::NatsSender),
     #[cfg(feature = "redis")]
-    Redis(redis::RedisSender<'a>),
+    Redis(redis::RedisSender),
 }
 
 /// Dispatches a call to the underlying client.
 macro_rules! each {
-    ($self:expr, $client:ident => $done:expr) => {
-        match $self {
-            Self::Native($client) => $done,
+    ($enum:ident, $value:expr, $client:ident => $done:expr) => {
+        match $value {
+            $enum::Native($client) => $done,
             #[cfg(feature = "kafka")]
-            Self::Kafka($client) => $done,
+            $enum::Kafka($client) => $done,
             #[cfg(feature = "nats")]
-            Self::Nats($client) => $done,
+            $enum::Nats($client) => $done,
             #[cfg(feature = "redis")]
-            Self::Redis($client) => $done,
+            $enum::Redis($client) => $done,
         }
     };
 }
 
-impl Sender<'_> {
+impl<'a> Sender<'a> {
+    /// `progress` counts the bytes of records acknowledged.
+    pub(crate) async fn connect(
+        servers: &Servers,
+        options: &SenderOptions,
+        progress: Option<&'a AtomicU64>,
+    ) -> Result<Self> {
+        let client = match servers {
+            Servers::Native(_) => {
+                Producer::Native(native::NativeSender::new(native_config(servers), options).await?)
+            }
+            #[cfg(feature = "kafka")]
+            Servers::Kafka(list) => Producer::Kafka(kafka::KafkaSender::new(list, options)?),
+            #[cfg(feature = "nats")]
+            Servers::Nats(list) => Producer::Nats(nats::NatsSender::new(list, options).await?),
+            #[cfg(feature = "redis")]
+            Servers::Redis(list) => Producer::Redis(redis::RedisSender::new(list, options).await?),
+        };
+        Ok(Self {
+            client,
+            acks: AckTracker::new(options.record_size, progress),
+            has_keys: options.has_keys,
+        })
+    }
+
     /// Learns where the topic's partitions are, so that the first record need not wait for that.
     pub(crate) async fn prepare(&self, topic: &str) -> Result<()> {
-        each!(self, client => client.prepare(topic).await)
+        let known = match &self.client {
+            Producer::Native(client) => client.prepare(topic).await,
+            #[cfg(feature = "kafka")]
+            Producer::Kafka(client) => client.prepare(topic),
+            // Their first send fetches the metadata.
+            _ => Ok(()),
+        };
+        known.with_context(|| format!("no metadata of topic {topic}"))
     }
 
-    /// Queues a record, waiting for buffer space. `None`: to a partition of the producer's choice.
-    pub async fn send(
-        &mut self,
-        topic: &str,
-        partition: Option<PartitionIndex>,
-        value: &[u8],
-    ) -> Result<()> {
-        each!(self, client => client.send(topic, partition, value).await)
+    /// Queues a record, waiting for buffer space. In Corelog's and Kafka's protocols, a timed record
+    /// counts as acknowledged when its own response arrives, whatever became of earlier records.
+    pub async fn send(&mut self, topic: &str, record: Record<'_>) -> Result<()> {
+        let (record, acks) = (record.with_own_key(self.has_keys), &mut self.acks);
+        each!(Producer, &mut self.client, it => it.send(topic, record, acks).await)?;
+        acks.sent += 1;
+        Ok(())
     }
 
-    /// As [`Sender::send`], for several records. Corelog's own client takes them together.
+    /// As [`Sender::send`], for several records, of which only the first may be timed. Corelog's own
+    /// client takes them together, and their acknowledgements in send order.
     pub(crate) async fn send_all<'v>(
         &mut self,
         topic: &str,
-        records: impl Iterator<Item = (Option<PartitionIndex>, &'v [u8])>,
+        records: impl Iterator<Item = Record<'v>>,
+        mut first_times: Option<Times>,
     ) -> Result<()> {
-        #[allow(irrefutable_let_patterns, reason = "the other clients are features")]
-        if let Self::Native(client) = self {
-            return client.send_all(topic, records).await;
+        let (has_keys, acks) = (self.has_keys, &mut self.acks);
+        if let Producer::Native(client) = &mut self.client {
+            let records = records.map(move |it| it.with_own_key(has_keys));
+            return client.send_all(topic, records, first_times, acks).await;
         }
-        for (partition, value) in records {
-            self.send(topic, partition, value).await?;
+        for record in records {
+            let times = first_times.take();
+            self.send(topic, Record { times, ..record }).await?;
         }
         Ok(())
     }
 
     /// Whether the client has background threads that the caller must yield this core to.
     pub(crate) fn has_threads(&self) -> bool {
-        !matches!(self, Self::Native(_))
+        !matches!(self.client, Producer::Native(_))
     }
 
-    /// Records acknowledged so far.
+    pub(crate) fn sent(&self) -> u64 {
+        self.acks.sent
+    }
+
+    /// Records whose acknowledgements were taken.
     pub(crate) fn acknowledged(&self) -> u64 {
-        each!(self, client => client.acknowledged())
+        self.acks.acknowledged
+    }
+
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.acks.acknowledged < self.acks.sent
     }
 
     pub(crate) fn pauses(&mut self) -> &mut Pauses {
-        each!(self, client => client.pauses())
+        &mut self.acks.pauses
     }
 
-    /// Times the record that is sent next.
-    pub(crate) fn time_next(&mut self, now: Instant) {
-        each!(self, client => client.time_next(now))
+    /// The timed records that were acknowledged since the last call, each with the time of that.
+    pub(crate) fn arrivals(&mut self) -> impl Iterator<Item = (Times, Instant)> {
+        self.acks.arrivals.drain(..)
     }
 
     /// Takes the acknowledgements that are there.
     pub async fn take_ready(&mut self) -> Result<()> {
-        each!(self, client => client.take_ready().await)
+        each!(Producer, &mut self.client, it => it.take_ready(&mut self.acks).await)
+    }
+
+    /// Waits for more acknowledgements, while the sender [is waiting](Self::is_waiting). Cancel safe.
+    pub(crate) async fn take_next(&mut self) -> Result<()> {
+        each!(Producer, &mut self.client, it => it.take_next(&mut self.acks).await)
     }
 
     /// Waits for the acknowledgement of everything that was sent.
     pub async fn take_all(&mut self) -> Result<()> {
-        each!(self, client => client.take_all().await)
+        while self.is_waiting() {
+            match self.client {
+                // librdkafka would try for five minutes.
+                #[cfg(feature = "kafka")]
+                Producer::Kafka(_) => {
+                    let left = self.acks.sent - self.acks.acknowledged;
+                    let taken = tokio::time::timeout(kafka::RESPONSE_TIMEOUT, self.take_next());
+                    let context = || format!("{left} records were not acknowledged");
+                    taken.await.with_context(context)??;
+                }
+                _ => self.take_next().await?,
+            }
+        }
+        Ok(())
     }
 
-    /// As [`Sender::take_all`], without waiting for batches to fill.
+    /// As [`Sender::take_all`], without waiting for the batches of Corelog's own client to fill.
     pub async fn flush(&mut self) -> Result<()> {
-        each!(self, client => client.flush().await)
+        let Producer::Native(client) = &self.client else {
+            return self.take_all().await;
+        };
+        // Concurrently, so that each acknowledgement is timed when it arrives.
+        let producer = client.producer.clone();
+        let (flushed, taken) = join(producer.flush(), self.take_all()).await;
+        flushed.context("the last records were not acknowledged")?;
+        taken
     }
 
-    /// Ends, and fails if any record did. Returns the latencies of the timed records.
-    pub(crate) async fn close(self) -> Result<Latencies> {
-        each!(self, client => client.close().await)
+    /// Waits for all acknowledgements, and ends. Fails if any record did.
+    pub(crate) async fn close(mut self) -> Result<()> {
+        self.take_all().await?;
+        match self.client {
+            Producer::Native(client) => client.close().await,
+            #[cfg(feature = "kafka")]
+            Producer::Kafka(client) => client.close().await,
+            _ => Ok(()),
+        }
     }
 }
 
@@ -254,7 +379,7 @@ pub enum Receiver {
 impl Receiver {
     /// Reads these partitions from now on, each from its offset.
     pub async fn start_at(&mut self, places: &[(TopicPartition, Offset)]) -> Result<()> {
-        each!(self, client => client.start_at(places).await)
+        each!(Self, self, client => client.start_at(places).await)
     }
 
     /// Gives each record's partition and value to `take`. Waits up to `timeout` for the first.
@@ -263,23 +388,23 @@ impl Receiver {
         timeout: Duration,
         take: impl FnMut(PartitionIndex, &[u8]),
     ) -> Result<Received> {
-        each!(self, client => client.poll(timeout, take).await)
+        each!(Self, self, client => client.poll(timeout, take).await)
     }
 
     /// Reads without looking at records: whole batches where the client gives them, their CRC
     /// checked, whose bytes are counted then.
     pub(crate) async fn poll_batches(&mut self, timeout: Duration) -> Result<Received> {
-        each!(self, client => client.poll_batches(timeout).await)
+        each!(Self, self, client => client.poll_batches(timeout).await)
     }
 
     /// The next offset to read, once known.
     pub(crate) fn position(&self, partition: &TopicPartition) -> Result<Option<Offset>> {
-        each!(self, client => client.position(partition))
+        each!(Self, self, client => client.position(partition))
     }
 
     /// The offset after the last record of each partition.
     pub(crate) async fn ends(&self, partitions: &[TopicPartition]) -> Result<Vec<Offset>> {
-        each!(self, client => client.ends(partitions).await)
+        each!(Self, self, client => client.ends(partitions).await)
     }
 }
 
@@ -314,11 +439,11 @@ impl Admin {
 
     /// Fails unless a broker responds.
     pub(crate) async fn ping(&self) -> Result<()> {
-        each!(self, client => client.ping().await)
+        each!(Self, self, client => client.ping().await)
     }
 
     pub(crate) async fn topic(&self, name: &str) -> Result<Option<ExistingTopic>> {
-        let found = each!(self, client => client.topic(name).await);
+        let found = each!(Self, self, client => client.topic(name).await);
         found.context("cannot list the topics")
     }
 
@@ -377,7 +502,7 @@ impl Admin {
     }
 
     pub(crate) async fn delete_topic(&self, name: &str) -> Result<()> {
-        let deleted = each!(self, client => client.delete_topic(name).await);
+        let deleted = each!(Self, self, client => client.delete_topic(name).await);
         deleted.with_context(|| format!("cannot delete topic {name}"))
     }
 }

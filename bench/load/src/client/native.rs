@@ -1,24 +1,23 @@
 //! Corelog's own client.
 
-use std::iter;
-use std::sync::atomic::AtomicU64;
-use std::time::{Duration, Instant};
+mod timed_deliveries;
+
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use corelog_client::{
     Admin, ClientConfig, Consumer, Deliveries, NewTopic, Offset, PartitionIndex, Producer,
     ProducerRecord, SeekTo, SettledRecords, Timestamp, TopicPartition,
 };
-use corelog_testbed::latency::Latencies;
-use corelog_testbed::payload::KEY;
 use corelog_testbed::replication::Replication;
 use corelog_testbed::shards::{BusiestShard, ShardCounts};
 use corelog_testbed::topics;
-use futures_util::future::join;
+use futures_util::FutureExt;
 
 use super::ack_tracker::AckTracker;
 use super::settings::Properties;
-use super::{ExistingTopic, FreeBytes, Pauses, Received, SenderOptions, TopicOptions};
+use super::{ExistingTopic, FreeBytes, Received, Record, SenderOptions, Times, TopicOptions};
+use timed_deliveries::TimedDeliveries;
 
 /// Records of one poll, at most.
 pub(crate) const MAX_POLL_RECORDS: usize = 5_000;
@@ -27,138 +26,125 @@ pub(crate) const MAX_POLL_RECORDS: usize = 5_000;
 pub(super) const BATCHES: usize = 64;
 
 /// How long a producer may take to end.
-pub(super) const CLOSING: Duration = Duration::from_secs(30);
+const CLOSING: Duration = Duration::from_secs(30);
 
-/// A producer that tracks its acknowledgements.
-pub struct NativeSender<'a> {
-    producer: Producer,
-    has_keys: bool,
+pub(super) struct NativeSender {
+    pub(super) producer: Producer,
     /// The acknowledgements awaited, in the order of sending.
     pending: Deliveries,
-    ack_tracker: AckTracker<'a>,
-    /// Timestamp of the last timed record, reused until the next one to avoid a clock read per
-    /// record.
+    /// Those of the timed records that were sent one by one.
+    timed: TimedDeliveries,
+    /// Timestamp of the last timed record of [`Self::send_all`], reused until the next one to avoid
+    /// a clock read per record.
     time: Option<Timestamp>,
 }
 
-impl<'a> NativeSender<'a> {
-    /// `progress` counts the bytes acknowledged.
-    pub(crate) async fn new(
-        config: ClientConfig,
-        options: &SenderOptions,
-        progress: &'a AtomicU64,
-    ) -> Result<Self> {
+impl NativeSender {
+    pub(super) async fn new(config: ClientConfig, options: &SenderOptions) -> Result<Self> {
+        let producer = Producer::new(&with(config, &options.settings)).await;
         Ok(Self {
-            producer: producer(config, options).await?,
-            has_keys: options.has_keys,
+            producer: producer.context("cannot start a producer")?,
             pending: Deliveries::new(),
-            ack_tracker: AckTracker::new(options.record_size, progress),
+            timed: TimedDeliveries::default(),
             time: None,
         })
     }
 
-    /// Learns where the topic's partitions are, so that the first record need not wait for that.
-    pub(crate) async fn prepare(&self, topic: &str) -> Result<()> {
-        let known = self.producer.partitions_for(topic).await;
-        known.context("no metadata of the topic")?;
+    pub(super) async fn prepare(&self, topic: &str) -> Result<()> {
+        self.producer.partitions_for(topic).await?;
         Ok(())
     }
 
-    /// Queues a record, waiting for buffer space. `None`: to a partition of the producer's choice.
-    pub(crate) async fn send(
+    pub(super) async fn send(
         &mut self,
         topic: &str,
-        partition: Option<PartitionIndex>,
-        value: &[u8],
+        record: Record<'_>,
+        acks: &mut AckTracker<'_>,
     ) -> Result<()> {
-        self.send_all(topic, iter::once((partition, value))).await
+        let sent = self.producer.send(to(topic, record, None)).await;
+        let delivery = sent.with_context(|| format!("record {} was refused", acks.sent))?;
+        match record.times {
+            Some(times) => self.timed.push(delivery, times),
+            None => self.pending.push(delivery),
+        }
+        Ok(())
     }
 
-    pub(crate) async fn send_all<'v>(
+    pub(super) async fn send_all<'v>(
         &mut self,
         topic: &str,
-        records: impl Iterator<Item = (Option<PartitionIndex>, &'v [u8])>,
+        records: impl Iterator<Item = Record<'v>>,
+        first_times: Option<Times>,
+        acks: &mut AckTracker<'_>,
     ) -> Result<()> {
-        let records = records.map(|(partition, value)| ProducerRecord {
-            partition,
-            key: self.has_keys.then(|| &value[..KEY]),
-            timestamp: self.time,
-            ..ProducerRecord::to(topic).value(value)
-        });
-        let records: Vec<_> = records.collect();
+        acks.time_in_order(first_times);
+        if first_times.is_some() {
+            self.time = Some(Timestamp::now());
+        }
+        let records = Vec::from_iter(records.map(|it| to(topic, it, self.time)));
         let mut left = &records[..];
         loop {
             let taken = self.producer.try_send_all(left, &mut self.pending);
+            acks.sent += taken as u64;
             let Some((next, others)) = left[taken..].split_first() else {
                 return Ok(());
             };
             let sent = self.producer.send(*next).await;
-            let delivery = sent.with_context(|| format!("record {} was refused", self.sent()))?;
+            let delivery = sent.with_context(|| format!("record {} was refused", acks.sent))?;
             self.pending.push(delivery);
+            acks.sent += 1;
             left = others;
         }
     }
 
-    fn sent(&self) -> u64 {
-        self.ack_tracker.acknowledged() + self.pending.len() as u64
-    }
-
-    /// Records acknowledged so far.
-    pub(crate) fn acknowledged(&self) -> u64 {
-        self.ack_tracker.acknowledged()
-    }
-
-    pub(crate) fn pauses(&mut self) -> &mut Pauses {
-        &mut self.ack_tracker.pauses
-    }
-
-    /// Times the record that is sent next.
-    pub(crate) fn time_next(&mut self, now: Instant) {
-        self.ack_tracker.time(self.sent(), now);
-        self.time = Some(Timestamp::now());
-    }
-
-    /// Takes the acknowledgements that are there, up to the first that is not.
-    pub(crate) async fn take_ready(&mut self) -> Result<()> {
+    pub(super) async fn take_ready(&mut self, acks: &mut AckTracker<'_>) -> Result<()> {
         let mut records = 0;
         while let Some(settled) = self.pending.take_settled() {
             records += acknowledged(settled)?;
         }
-        self.ack_tracker.enter(records);
-        Ok(())
-    }
-
-    /// Waits for the acknowledgement of everything that was sent.
-    pub(crate) async fn take_all(&mut self) -> Result<()> {
-        while let Some(settled) = self.pending.next().await {
-            self.ack_tracker.enter(acknowledged(settled)?);
+        acks.enter(records);
+        while !self.timed.is_empty()
+            && let Some(taken) = self.take_timed(acks).now_or_never()
+        {
+            taken?;
         }
         Ok(())
     }
 
-    /// As [`NativeSender::take_all`], without waiting for batches to fill.
-    pub(crate) async fn flush(&mut self) -> Result<()> {
-        // Concurrently, so that each acknowledgement is timed when it arrives.
-        let producer = self.producer.clone();
-        let (flushed, taken) = join(producer.flush(), self.take_all()).await;
-        flushed.context("the last records were not acknowledged")?;
-        taken
+    pub(super) async fn take_next(&mut self, acks: &mut AckTracker<'_>) -> Result<()> {
+        match self.pending.next().await {
+            Some(settled) => acknowledged(settled).map(|records| acks.enter(records)),
+            // An earlier call has returned the reason.
+            None if self.timed.is_empty() => bail!("a record was not acknowledged"),
+            None => self.take_timed(acks).await,
+        }
     }
 
-    /// Ends, and fails if any record did. Returns the latencies of the timed records.
-    pub(crate) async fn close(self) -> Result<Latencies> {
+    async fn take_timed(&mut self, acks: &mut AckTracker<'_>) -> Result<()> {
+        let before = acks.arrivals.len();
+        let taken = self.timed.take(&mut acks.arrivals).await;
+        acks.enter((acks.arrivals.len() - before) as u64);
+        taken.context("a record was not acknowledged")
+    }
+
+    pub(super) async fn close(self) -> Result<()> {
         let closed = self.producer.close(CLOSING).await;
         closed.context("cannot close a producer")?;
         match self.producer.metrics().errors {
-            0 => Ok(self.ack_tracker.into_latencies()),
+            0 => Ok(()),
             errors => bail!("{errors} records were not acknowledged"),
         }
     }
 }
 
-pub(super) async fn producer(config: ClientConfig, options: &SenderOptions) -> Result<Producer> {
-    let producer = Producer::new(&with(config, &options.settings)).await;
-    producer.context("cannot start a producer")
+#[inline]
+fn to<'a>(topic: &'a str, record: Record<'a>, timestamp: Option<Timestamp>) -> ProducerRecord<'a> {
+    ProducerRecord {
+        partition: record.partition,
+        key: record.key,
+        timestamp,
+        ..ProducerRecord::to(topic).value(record.value)
+    }
 }
 
 pub(crate) fn with(config: ClientConfig, settings: &Properties) -> ClientConfig {

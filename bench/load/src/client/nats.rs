@@ -4,9 +4,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::{IntoFuture, poll_fn};
-use std::sync::atomic::AtomicU64;
 use std::task::Poll;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 use async_nats::jetstream::consumer::{AckPolicy, DeliverPolicy, pull};
@@ -17,13 +16,12 @@ use async_nats::{ConnectOptions, Subject};
 use bytes::Bytes;
 use corelog_client::{Offset, PartitionIndex, TopicPartition};
 use corelog_protocol::Durability;
-use corelog_testbed::latency::Latencies;
 use futures_util::FutureExt;
 use futures_util::stream::{BoxStream, SelectAll, StreamExt};
 use serde::Deserialize;
 
 use super::ack_tracker::AckTracker;
-use super::{ExistingTopic, FreeBytes, Pauses, Received, SenderOptions, TopicOptions};
+use super::{ExistingTopic, FreeBytes, Received, Record, SenderOptions, TopicOptions};
 use crate::IN_FLIGHT;
 
 /// How long the servers may take to respond.
@@ -51,8 +49,7 @@ fn name(topic: &str, partition: i32) -> String {
 
 type Acknowledgement = <PublishAckFuture as IntoFuture>::IntoFuture;
 
-/// A producer that tracks its acknowledgements.
-pub struct NatsSender<'a> {
+pub(super) struct NatsSender {
     context: Context,
     /// The topic that was sent to last, and the subjects of its partitions.
     topic: (String, Vec<Subject>),
@@ -61,16 +58,10 @@ pub struct NatsSender<'a> {
     pending: VecDeque<Acknowledgement>,
     /// In-flight limit, equal to the records in the other clients' in-flight batches.
     most_pending: usize,
-    sent: u64,
-    ack_tracker: AckTracker<'a>,
 }
 
-impl<'a> NatsSender<'a> {
-    pub(crate) async fn new(
-        servers: &str,
-        options: &SenderOptions,
-        progress: &'a AtomicU64,
-    ) -> Result<Self> {
+impl NatsSender {
+    pub(super) async fn new(servers: &str, options: &SenderOptions) -> Result<Self> {
         let turn = (options.batch_size / options.record_size).max(1);
         let most_pending = IN_FLIGHT * turn;
         Ok(Self {
@@ -79,21 +70,14 @@ impl<'a> NatsSender<'a> {
             turn: turn as u64,
             pending: VecDeque::new(),
             most_pending,
-            sent: 0,
-            ack_tracker: AckTracker::new(options.record_size, progress),
         })
     }
 
-    /// A no-op: the first send fetches the metadata.
-    pub(crate) async fn prepare(&self, _topic: &str) -> Result<()> {
-        Ok(())
-    }
-
-    pub(crate) async fn send(
+    pub(super) async fn send(
         &mut self,
         topic: &str,
-        partition: Option<PartitionIndex>,
-        value: &[u8],
+        record: Record<'_>,
+        acks: &mut AckTracker<'_>,
     ) -> Result<()> {
         if self.topic.0 != topic {
             let partitions = partitions_of(&self.context, topic).await?;
@@ -102,37 +86,25 @@ impl<'a> NatsSender<'a> {
         }
         // An acknowledged message counts as in flight until its future is polled.
         while self.pending.len() >= self.most_pending {
-            self.take_first().await?;
+            self.take_next(acks).await?;
         }
         let subjects = &self.topic.1;
-        let index = match partition {
+        let index = match record.partition {
             Some(partition) => usize::try_from(partition.get())?,
-            None => (self.sent / self.turn) as usize % subjects.len().max(1),
+            None => (acks.sent / self.turn) as usize % subjects.len().max(1),
         };
         let subject = subjects
             .get(index)
             .context("the topic has no such partition")?;
-        let value = Bytes::copy_from_slice(value);
+        let value = Bytes::copy_from_slice(record.value);
         let sending = self.context.publish(subject.clone(), value).await;
-        let sending = sending.with_context(|| format!("record {} was refused", self.sent))?;
+        let sending = sending.with_context(|| format!("record {} was refused", acks.sent))?;
         self.pending.push_back(sending.into_future());
-        self.sent += 1;
+        acks.time_in_order(record.times);
         Ok(())
     }
 
-    pub(crate) fn acknowledged(&self) -> u64 {
-        self.ack_tracker.acknowledged()
-    }
-
-    pub(crate) fn pauses(&mut self) -> &mut Pauses {
-        &mut self.ack_tracker.pauses
-    }
-
-    pub(crate) fn time_next(&mut self, now: Instant) {
-        self.ack_tracker.time(self.sent, now);
-    }
-
-    pub(crate) async fn take_ready(&mut self) -> Result<()> {
+    pub(super) async fn take_ready(&mut self, acks: &mut AckTracker<'_>) -> Result<()> {
         let mut records = 0;
         while let Some(first) = self.pending.front_mut() {
             let polled = poll_fn(|context| Poll::Ready(first.as_mut().poll(context))).await;
@@ -141,33 +113,18 @@ impl<'a> NatsSender<'a> {
             self.pending.pop_front();
             records += 1;
         }
-        self.ack_tracker.enter(records);
+        acks.enter(records);
         Ok(())
-    }
-
-    pub(crate) async fn take_all(&mut self) -> Result<()> {
-        while !self.pending.is_empty() {
-            self.take_first().await?;
-        }
-        Ok(())
-    }
-
-    pub(crate) async fn flush(&mut self) -> Result<()> {
-        self.take_all().await
-    }
-
-    pub(crate) async fn close(mut self) -> Result<Latencies> {
-        self.take_all().await?;
-        Ok(self.ack_tracker.into_latencies())
     }
 
     /// Waits for the oldest acknowledgement, and takes any others that are ready.
-    async fn take_first(&mut self) -> Result<()> {
-        if let Some(first) = self.pending.pop_front() {
+    pub(super) async fn take_next(&mut self, acks: &mut AckTracker<'_>) -> Result<()> {
+        if let Some(first) = self.pending.front_mut() {
             first.await.context("a record was not acknowledged")?;
-            self.ack_tracker.enter(1);
+            self.pending.pop_front();
+            acks.enter(1);
         }
-        self.take_ready().await
+        self.take_ready(acks).await
     }
 }
 

@@ -6,18 +6,16 @@
 mod admin;
 
 use std::collections::VecDeque;
-use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use corelog_client::{Offset, PartitionIndex, TopicPartition};
-use corelog_testbed::latency::Latencies;
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Client, Pipeline, RedisResult, Value, cmd, pipe};
 use tokio::task::JoinHandle;
 
 use super::ack_tracker::AckTracker;
-use super::{Pauses, Received, SenderOptions};
+use super::{Received, Record, SenderOptions};
 use crate::IN_FLIGHT;
 pub(crate) use admin::RedisAdmin;
 
@@ -61,8 +59,7 @@ impl Batch {
     }
 }
 
-/// A producer that tracks its acknowledgements.
-pub struct RedisSender<'a> {
+pub(super) struct RedisSender {
     connection: MultiplexedConnection,
     batch_size: usize,
     linger: Duration,
@@ -74,16 +71,10 @@ pub struct RedisSender<'a> {
     partition: i32,
     filling: Batch,
     in_flight: VecDeque<(JoinHandle<RedisResult<()>>, u64)>,
-    sent: u64,
-    ack_tracker: AckTracker<'a>,
 }
 
-impl<'a> RedisSender<'a> {
-    pub(crate) async fn new(
-        server: &str,
-        options: &SenderOptions,
-        progress: &'a AtomicU64,
-    ) -> Result<Self> {
+impl RedisSender {
+    pub(super) async fn new(server: &str, options: &SenderOptions) -> Result<Self> {
         Ok(Self {
             connection: connect(server, RESPONSE_TIMEOUT).await?,
             batch_size: options.batch_size,
@@ -95,22 +86,16 @@ impl<'a> RedisSender<'a> {
             partition: 0,
             filling: Batch::new(),
             in_flight: VecDeque::new(),
-            sent: 0,
-            ack_tracker: AckTracker::new(options.record_size, progress),
         })
     }
 
-    /// A no-op: the first send fetches the metadata.
-    pub(crate) async fn prepare(&self, _topic: &str) -> Result<()> {
-        Ok(())
-    }
-
-    pub(crate) async fn send(
+    pub(super) async fn send(
         &mut self,
         topic: &str,
-        partition: Option<PartitionIndex>,
-        value: &[u8],
+        record: Record<'_>,
+        acks: &mut AckTracker<'_>,
     ) -> Result<()> {
+        let (partition, value) = (record.partition, record.value);
         if self.topic.0 != topic {
             let mut asking = self.connection.clone();
             let partitions = cmd("GET").arg(topic).query_async(&mut asking).await;
@@ -129,76 +114,52 @@ impl<'a> RedisSender<'a> {
         entry.arg("0-*").arg("v").arg(value).ignore();
         batch.records += 1;
         batch.bytes += value.len();
-        self.sent += 1;
+        acks.time_in_order(record.times);
         if batch.bytes >= self.batch_size {
-            self.submit().await?;
+            self.submit(acks).await?;
             if partition.is_none() {
                 self.partition = (self.partition + 1) % self.topic.1.max(1);
             }
         } else if self.linger.is_zero() {
-            self.submit_if_due().await?;
+            self.submit_if_due(acks).await?;
         }
         Ok(())
     }
 
-    pub(crate) fn acknowledged(&self) -> u64 {
-        self.ack_tracker.acknowledged()
-    }
-
-    pub(crate) fn pauses(&mut self) -> &mut Pauses {
-        &mut self.ack_tracker.pauses
-    }
-
-    pub(crate) fn time_next(&mut self, now: Instant) {
-        self.ack_tracker.time(self.sent, now);
-    }
-
-    pub(crate) async fn take_ready(&mut self) -> Result<()> {
+    pub(super) async fn take_ready(&mut self, acks: &mut AckTracker<'_>) -> Result<()> {
         while self
             .in_flight
             .front()
             .is_some_and(|(it, _)| it.is_finished())
         {
-            self.take_first().await?;
+            self.take_first(acks).await?;
         }
-        self.submit_if_due().await
+        self.submit_if_due(acks).await
     }
 
     /// Submits the partial batch first, since a waiting caller adds no more records.
-    pub(crate) async fn take_all(&mut self) -> Result<()> {
-        self.submit().await?;
-        while !self.in_flight.is_empty() {
-            self.take_first().await?;
-        }
-        Ok(())
-    }
-
-    pub(crate) async fn flush(&mut self) -> Result<()> {
-        self.take_all().await
-    }
-
-    pub(crate) async fn close(mut self) -> Result<Latencies> {
-        self.take_all().await?;
-        Ok(self.ack_tracker.into_latencies())
+    pub(super) async fn take_next(&mut self, acks: &mut AckTracker<'_>) -> Result<()> {
+        self.submit(acks).await?;
+        self.take_first(acks).await
     }
 
     /// Sends a batch whose linger has expired, if the in-flight limit allows. Otherwise it keeps
     /// filling.
-    async fn submit_if_due(&mut self) -> Result<()> {
+    async fn submit_if_due(&mut self, acks: &mut AckTracker<'_>) -> Result<()> {
         let is_due = self.filling.begun.elapsed() >= self.linger;
         if is_due && self.in_flight.len() < IN_FLIGHT {
-            self.submit().await?;
+            self.submit(acks).await?;
         }
         Ok(())
     }
 
     /// Sends the open batch once the in-flight limit allows.
-    async fn submit(&mut self) -> Result<()> {
+    async fn submit(&mut self, acks: &mut AckTracker<'_>) -> Result<()> {
         if self.filling.records == 0 {
             return Ok(());
         }
         if self.in_flight.len() >= IN_FLIGHT {
-            self.take_first().await?;
+            self.take_first(acks).await?;
         }
         let Batch {
             commands, records, ..
@@ -210,11 +171,12 @@ impl<'a> RedisSender<'a> {
     }
 
     /// Waits for the oldest batch.
-    async fn take_first(&mut self) -> Result<()> {
-        if let Some((sending, records)) = self.in_flight.pop_front() {
+    async fn take_first(&mut self, acks: &mut AckTracker<'_>) -> Result<()> {
+        if let Some((sending, records)) = self.in_flight.front_mut() {
             let outcome = sending.await.context("a batch was not sent")?;
             outcome.context("a record was not acknowledged")?;
-            self.ack_tracker.enter(records);
+            acks.enter(*records);
+            self.in_flight.pop_front();
         }
         Ok(())
     }

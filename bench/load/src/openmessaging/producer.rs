@@ -1,21 +1,17 @@
 //! One producer, which sends each record when it is due, whatever became of the earlier ones.
 
-use std::collections::VecDeque;
 use std::sync::atomic::Ordering::{Relaxed, Release};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use corelog_testbed::payload::Stamp;
-use futures_util::FutureExt;
 use rand::distr::Alphanumeric;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
-use super::recorder::Times;
 use super::timer::Timer;
 use super::{ClientThread, KeyDistributor, ShareRun};
-use crate::client::timed_producer::TimedProducer;
-use crate::watchdog;
+use crate::client::{Record, Sender, Times};
 
 /// As many keys, and as long, as the OpenMessaging Benchmark has.
 const KEYS: usize = 10_000;
@@ -54,8 +50,9 @@ pub(super) async fn run(
     let timer = Timer::new().context("cannot make a timer")?;
     let client = run
         .session
-        .timed_producer(topic, run.batch_bytes, run.linger_ms)
+        .sender(run.batch_bytes, run.linger_ms, None)
         .await?;
+    client.prepare(topic).await?;
     thread.counters.ready_producers.fetch_add(1, Relaxed);
     controls.until(|| controls.start.get().is_some()).await;
     let Some(&start) = controls.start.get() else {
@@ -73,9 +70,6 @@ pub(super) async fn run(
         random: SmallRng::seed_from_u64(number as u64),
         pace: Pace::new(controls.rate(), number, run.load.producers()),
         value: Vec::new(),
-        sent: 0,
-        acknowledged: 0,
-        in_flight: InFlight::default(),
     };
     while Instant::now() < start && !controls.is_stopped() {
         producer
@@ -84,8 +78,10 @@ pub(super) async fn run(
     }
     thread.recorder.borrow_mut().began(start.elapsed());
     producer.send_all(tick).await?;
-    while producer.acknowledged < producer.sent {
-        producer.take_acknowledgements().await?;
+    while producer.client.is_waiting() {
+        let taken = producer.client.take_next().await;
+        producer.record_arrivals();
+        taken?;
     }
     thread.counters.finished_producers.fetch_add(1, Release);
     producer.client.close().await
@@ -94,7 +90,7 @@ pub(super) async fn run(
 struct Producer<'a> {
     run: &'a ShareRun<'a>,
     thread: ClientThread<'a>,
-    client: TimedProducer,
+    client: Sender<'static>,
     timer: Timer,
     start: Instant,
     topic: &'a str,
@@ -103,27 +99,6 @@ struct Producer<'a> {
     random: SmallRng,
     pace: Pace,
     value: Vec<u8>,
-    sent: u64,
-    acknowledged: u64,
-    in_flight: InFlight,
-}
-
-/// The times of the records from the oldest unacknowledged one on.
-#[derive(Default)]
-struct InFlight {
-    first_sequence: u64,
-    times: VecDeque<Option<Times>>,
-}
-
-impl InFlight {
-    fn remove(&mut self, sequence: u64) -> Times {
-        let times = self.times[(sequence - self.first_sequence) as usize].take();
-        while self.times.front().is_some_and(Option::is_none) {
-            self.times.pop_front();
-            self.first_sequence += 1;
-        }
-        times.expect("a record is acknowledged once")
-    }
 }
 
 impl Producer<'_> {
@@ -145,7 +120,7 @@ impl Producer<'_> {
                 }
                 let stamp = Stamp {
                     producer: self.number,
-                    sequence: self.sent,
+                    sequence: self.client.sent(),
                     due,
                 };
                 self.thread.recorder.borrow_mut().sent(stamp, now, end);
@@ -156,12 +131,9 @@ impl Producer<'_> {
                 self.sleep(self.pace.due().max(woke + tick).saturating_sub(now))
                     .await?;
             } else {
-                while self
-                    .take_acknowledgements()
-                    .now_or_never()
-                    .transpose()?
-                    .is_some()
-                {}
+                let taken = self.client.take_ready().await;
+                self.record_arrivals();
+                taken?;
                 tokio::task::yield_now().await;
             }
         }
@@ -172,19 +144,19 @@ impl Producer<'_> {
         let run = self.run;
         let key = match run.load.key_distributor {
             KeyDistributor::NoKey => None,
-            KeyDistributor::KeyRoundRobin => Some(self.sent as usize % KEYS),
+            KeyDistributor::KeyRoundRobin => Some(stamp.sequence as usize % KEYS),
             KeyDistributor::RandomNano => Some(self.random.random_range(0..KEYS)),
         };
         run.payloads.copy_stamped(stamp, now, &mut self.value);
-        let key = key.map(|it| &self.keys[it][..]);
-        self.client
-            .send(self.topic, key, &self.value, stamp.sequence)
-            .await?;
-        self.in_flight.times.push_back(Some(Times {
-            due: stamp.due,
-            sent: now,
-        }));
-        self.sent += 1;
+        let record = Record {
+            key: key.map(|it| &self.keys[it][..]),
+            times: Some(Times {
+                due: stamp.due,
+                sent: now,
+            }),
+            ..Record::new(None, &self.value)
+        };
+        self.client.send(self.topic, record).await?;
         self.pace.advance();
         self.thread.counters.sent.fetch_add(1, Relaxed);
         Ok(())
@@ -194,49 +166,26 @@ impl Producer<'_> {
     async fn sleep(&mut self, time: Duration) -> Result<()> {
         self.timer.set(time.min(LONGEST_SLEEP))?;
         loop {
-            let (run, thread, start) = (self.run, self.thread, self.start);
             tokio::select! {
                 biased;
-                count = take(&mut self.client, &mut self.in_flight, run, thread, start) => self.acknowledged += count?,
+                taken = self.client.take_next(), if self.client.is_waiting() => {
+                    self.record_arrivals();
+                    taken?;
+                }
                 expired = self.timer.expired() => return Ok(expired?),
             }
         }
     }
 
-    async fn take_acknowledgements(&mut self) -> Result<()> {
-        self.acknowledged += take(
-            &mut self.client,
-            &mut self.in_flight,
-            self.run,
-            self.thread,
-            self.start,
-        )
-        .await?;
-        Ok(())
+    fn record_arrivals(&mut self) {
+        let mut count = 0;
+        for (times, arrived) in self.client.arrivals() {
+            count += 1;
+            let mut recorder = self.thread.recorder.borrow_mut();
+            recorder.acknowledged(times, arrived - self.start, self.run.controls.end());
+        }
+        self.thread.counters.acknowledged.fetch_add(count, Relaxed);
     }
-}
-
-/// Waits for some acknowledgements, records them and returns their number. Cancel safe.
-async fn take(
-    client: &mut TimedProducer,
-    in_flight: &mut InFlight,
-    run: &ShareRun<'_>,
-    thread: ClientThread<'_>,
-    start: Instant,
-) -> Result<u64> {
-    let mut count = 0;
-    let taken = client.acknowledged(|sequence, arrived| {
-        count += 1;
-        thread.recorder.borrow_mut().acknowledged(
-            in_flight.remove(sequence),
-            arrived - start,
-            run.controls.end(),
-        );
-    });
-    taken.await?;
-    watchdog::note_acknowledgement();
-    thread.counters.acknowledged.fetch_add(count, Relaxed);
-    Ok(count)
 }
 
 /// The due times of one producer's records. All producers together make an even stream.

@@ -10,15 +10,10 @@ use foldhash::HashMap;
 
 use super::Load;
 use super::traffic::{Arrivals, EncodedLatencies, Interval, ReadRange, Traffic};
+use crate::client::Times;
 
 /// A subscription, a topic and a partition.
 type Place = (usize, usize, i32);
-
-#[derive(Clone, Copy)]
-pub(super) struct Times {
-    pub(super) due: Duration,
-    pub(super) sent: Duration,
-}
 
 pub(super) struct Recorder {
     warm_up: Duration,

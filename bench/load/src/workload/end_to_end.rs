@@ -4,7 +4,6 @@
 //! every record it delays (no coordinated omission). *Closed loop*: each producer sends once its
 //! previous record is acknowledged, which measures latency without queueing.
 
-use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -19,7 +18,7 @@ use super::consume::{OffsetRange, start_at};
 use super::start_barrier::{BarrierGuard, StartBarrier};
 use super::steady::SteadyRecorder;
 use super::tracker::RecordTracker;
-use crate::client::{Receiver, Sender};
+use crate::client::{Receiver, Record, Sender, Times};
 
 /// tokio's timers are too coarse for the last part of a wait, so it busy-polls the sockets. That
 /// costs client CPU but adds no delay.
@@ -149,13 +148,13 @@ pub(crate) async fn send(
     pace: Pace,
     place: BarrierGuard<'_>,
     exchange: &LatencyRun<'_>,
-) -> Result<Sent> {
+) -> Result<(Sent, Latencies)> {
     sender.prepare(topic).await?;
     wait_until(|| exchange.awaited.load(Ordering::Acquire) == 0).await;
     let mut responses = PendingAcks {
         exchange,
         sent: 0,
-        awaited: VecDeque::new(),
+        latencies: Latencies::new(),
     };
     let whose = (topic, number);
     let now = exchange.epoch.elapsed();
@@ -198,14 +197,16 @@ pub(crate) async fn send(
         }
     };
     sender.flush().await?;
+    responses.show(sender);
     if let Pace::Every(gap) = pace {
         exchange.report_lag((exchange.epoch.elapsed() + gap).saturating_sub(next));
     }
-    Ok(Sent {
+    let sent = Sent {
         records: sent,
         due,
         acknowledged: sender.acknowledged(),
-    })
+    };
+    Ok((sent, responses.latencies))
 }
 
 /// Waits for the condition, a timeout or an interrupt.
@@ -220,8 +221,8 @@ async fn wait_until(is_so: impl Fn() -> bool) {
 struct PendingAcks<'a> {
     exchange: &'a LatencyRun<'a>,
     sent: u64,
-    /// Due times of pending records, if latency is measured to the acknowledgement.
-    awaited: VecDeque<Duration>,
+    /// Empty unless latency is measured to the acknowledgement.
+    latencies: Latencies,
 }
 
 impl PendingAcks<'_> {
@@ -238,17 +239,12 @@ impl PendingAcks<'_> {
             sequence: self.sent,
             due,
         });
-        self.expect(due, sender);
-        sender.send(topic, None, value).await
-    }
-
-    /// Registers the next record to be sent.
-    fn expect(&mut self, due: Duration, sender: &mut Sender<'_>) {
         self.sent += 1;
-        if self.exchange.latencies_end == Until::Acknowledged && self.exchange.is_measured(due) {
-            sender.time_next(self.exchange.epoch.at(due));
-            self.awaited.push_back(due);
-        }
+        let is_timed =
+            self.exchange.latencies_end == Until::Acknowledged && self.exchange.is_measured(due);
+        let times = is_timed.then_some(Times { due, sent: due });
+        let record = std::iter::once(Record::new(None, value));
+        sender.send_all(topic, record, times).await
     }
 
     /// Waits until a record is due, and takes each response when it comes.
@@ -271,13 +267,11 @@ impl PendingAcks<'_> {
         }
     }
 
-    /// Reports newly acknowledged records to the progress bar.
-    fn show(&mut self, sender: &Sender<'_>) {
-        let left = self.sent - sender.acknowledged();
-        while self.awaited.len() as u64 > left
-            && let Some(due) = self.awaited.pop_front()
-        {
-            let latency = self.exchange.epoch.elapsed().saturating_sub(due);
+    /// Records the latencies of newly acknowledged records.
+    fn show(&mut self, sender: &mut Sender<'_>) {
+        for (times, arrived) in sender.arrivals() {
+            let latency = self.exchange.epoch.until(arrived).saturating_sub(times.due);
+            self.latencies.record(latency);
             self.exchange.recent.record(latency);
         }
     }

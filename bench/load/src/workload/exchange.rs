@@ -114,13 +114,14 @@ impl Exchange<'_> {
                     return Ok(Outcome::Received(latencies, tracker));
                 };
                 let linger_ms = options.linger_ms.unwrap_or(LINGER_MS);
-                let unseen = AtomicU64::new(0);
-                let mut sender = session.sender(time.batch_bytes, linger_ms, &unseen).await?;
+                let mut sender = session.sender(time.batch_bytes, linger_ms, None).await?;
                 let number = u32::try_from(task).context("fewer producers than 2^32")?;
                 let whose = (&*topic.name, number);
-                let sent = send(&mut sender, whose, &mut payloads, pace, place, exchange).await?;
+                let (sent, latencies) =
+                    send(&mut sender, whose, &mut payloads, pace, place, exchange).await?;
                 drop(sending);
-                Ok(Outcome::Sent(sent, sender.close().await?))
+                sender.close().await?;
+                Ok(Outcome::Sent(sent, latencies))
             }
         })?;
         let lag = Duration::from_micros(exchange.lag_us.load(Ordering::Relaxed));

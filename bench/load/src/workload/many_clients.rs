@@ -20,7 +20,7 @@ use super::clients;
 use super::session::{Session, SessionOptions, Topic};
 use super::start_barrier::{BarrierGuard, StartBarrier};
 use crate::SLICE_BYTES;
-use crate::client::Sender;
+use crate::client::{Record, Sender};
 
 /// Producers that connect at a time: the default listen backlog of Kafka.
 const AT_A_TIME: usize = 50;
@@ -79,7 +79,6 @@ struct Client<'a> {
     sender: Sender<'a>,
     number: u32,
     partition: PartitionIndex,
-    sent: u64,
     value: Vec<u8>,
 }
 
@@ -101,7 +100,7 @@ impl ManyClients<'_> {
         let started = place.ready().await;
         let latencies = self.load(&mut clients, self.measured).await?;
         let ended = Instant::now();
-        let sent: Vec<u64> = clients.iter().map(|client| client.sent).collect();
+        let sent: Vec<u64> = clients.iter().map(|it| it.sender.sent()).collect();
         try_join_all(clients.into_iter().map(|client| client.sender.close())).await?;
         Ok(Requests {
             sent,
@@ -118,12 +117,11 @@ impl ManyClients<'_> {
         progress: &'p AtomicU64,
     ) -> Result<Client<'p>> {
         let context = || format!("producer {number} of {}", self.options.producers);
-        let sender = session.sender(BATCH, 0, progress).await;
+        let sender = session.sender(BATCH, 0, Some(progress)).await;
         let mut client = Client {
             sender: sender.with_context(context)?,
             number: u32::try_from(number)?,
             partition: PartitionIndex::new(i32::try_from(number)? % self.topic.partitions),
-            sent: 0,
             value: vec![0; self.options.record_size],
         };
         // The first record opens the connection to the leader.
@@ -159,14 +157,13 @@ impl ManyClients<'_> {
     async fn request(&self, client: &mut Client<'_>) -> Result<()> {
         let stamp = Stamp {
             producer: client.number,
-            sequence: client.sent,
+            sequence: client.sender.sent(),
             due: Duration::ZERO,
         };
         let value = &mut client.value;
         value.copy_from_slice(self.payloads.borrow_mut().stamped(stamp));
-        let (topic, partition) = (&self.topic.name, Some(client.partition));
-        client.sender.send(topic, partition, value).await?;
-        client.sent += 1;
+        let record = Record::new(Some(client.partition), value);
+        client.sender.send(&self.topic.name, record).await?;
         client.sender.take_all().await
     }
 }

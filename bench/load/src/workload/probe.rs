@@ -1,7 +1,6 @@
 //! Sends one record at a time to each partition in turn, and prints when it was acknowledged.
 
 use std::io::{self, Write};
-use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Result;
@@ -10,6 +9,7 @@ use corelog_testbed::interrupt;
 
 use super::clients;
 use super::session::{Session, Topic};
+use crate::client::Record;
 
 const BATCH_BYTES: usize = 16 << 10;
 /// Pause after each acknowledgement.
@@ -22,8 +22,7 @@ pub fn run(session: &Session, topic: &Topic, duration: Duration) -> Result<()> {
 }
 
 async fn probe(session: &Session, topic: &Topic, duration: Duration) -> Result<()> {
-    let bytes = AtomicU64::new(0);
-    let mut sender = session.sender(BATCH_BYTES, 0, &bytes).await?;
+    let mut sender = session.sender(BATCH_BYTES, 0, None).await?;
     sender.prepare(&topic.name).await?;
     let (value, began) = (vec![b'p'; session.options.record_size], Instant::now());
     for partition in (0..topic.partitions).cycle() {
@@ -32,7 +31,7 @@ async fn probe(session: &Session, topic: &Topic, duration: Duration) -> Result<(
         }
         let sent = seconds()?;
         let index = Some(PartitionIndex::new(partition));
-        sender.send(&topic.name, index, &value).await?;
+        sender.send(&topic.name, Record::new(index, &value)).await?;
         sender.take_all().await?;
         let (name, acknowledged) = (&topic.name, seconds()?);
         writeln!(
@@ -41,7 +40,7 @@ async fn probe(session: &Session, topic: &Topic, duration: Duration) -> Result<(
         )?;
         tokio::time::sleep(REST).await;
     }
-    sender.close().await.map(drop)
+    sender.close().await
 }
 
 /// Unix time in seconds.

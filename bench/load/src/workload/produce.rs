@@ -12,7 +12,7 @@ use corelog_testbed::payload::{Epoch, Payloads, Stamp};
 use super::clients;
 use super::session::{Session, Topic};
 use super::start_barrier::{BarrierGuard, StartBarrier};
-use crate::client::{Pauses, Sender};
+use crate::client::{Pauses, Record, Sender, Times};
 
 /// Records between checks of the clock and at the deliveries.
 const STRIDE: u64 = 64;
@@ -51,7 +51,9 @@ pub fn run(
         let place = line.map(StartBarrier::place);
         async move {
             let linger_ms = options.linger_ms.unwrap_or(LINGER_MS);
-            let sender = session.sender(all.batch_bytes, linger_ms, progress).await?;
+            let sender = session
+                .sender(all.batch_bytes, linger_ms, Some(progress))
+                .await?;
             let mut payloads = Payloads::new(options.record_size);
             let left = u64::from((number as u64) < all.records % producers);
             let load = Load {
@@ -125,11 +127,14 @@ async fn produce(
     mut load: Load<'_>,
 ) -> Result<Produced> {
     let (mut first, size) = (0, payloads.size());
+    let mut latencies = Latencies::new();
     let started = match load.place.take() {
         None => Instant::now(),
         Some(place) => {
             let value = payloads.stamped(load.stamp(first, load.epoch.elapsed()));
-            let handed_over = sender.send(load.topic, load.partition(first), value).await;
+            let handed_over = sender
+                .send(load.topic, Record::new(load.partition(first), value))
+                .await;
             handed_over.with_context(|| format!("producer {}", load.number))?;
             sender.flush().await?;
             first += 1;
@@ -142,12 +147,12 @@ async fn produce(
     let mut due = load.epoch.elapsed();
     *sender.pauses() = Pauses::since(started);
     while measured < load.records {
-        if measured.is_multiple_of(STRIDE) {
+        let is_timed = measured.is_multiple_of(STRIDE);
+        if is_timed {
             let now = Instant::now();
             if interrupt::requested() || until.is_some_and(|until| now >= until) {
                 break;
             }
-            sender.time_next(now);
             due = load.epoch.until(now);
         }
         let most = (STRIDE - measured % STRIDE).min(load.records - measured);
@@ -155,24 +160,37 @@ async fn produce(
         let values = payloads.stamped_from(load.stamp(sequences.start, due), most as usize);
         unsettled_bytes += values.len() * size;
         measured += values.len() as u64;
-        let partitions = sequences.map(|it| load.partition(it));
-        let handed_over = sender.send_all(load.topic, partitions.zip(values)).await;
+        let records = sequences
+            .zip(values)
+            .map(|(it, value)| Record::new(load.partition(it), value));
+        let times = is_timed.then_some(Times { due, sent: due });
+        let handed_over = sender.send_all(load.topic, records, times).await;
         handed_over.with_context(|| format!("producer {}", load.number))?;
         if unsettled_bytes >= load.breath {
             unsettled_bytes = 0;
             sender.take_ready().await?;
+            record_arrivals(&mut sender, load.epoch, &mut latencies);
             tokio::task::yield_now().await;
         }
     }
     sender.flush().await?;
     let (acknowledged, ended) = (sender.acknowledged(), Instant::now());
+    record_arrivals(&mut sender, load.epoch, &mut latencies);
+    let longest_pause = sender.pauses().longest();
+    sender.close().await?;
     Ok(Produced {
         sent: first + measured,
         measured,
         acknowledged,
         started,
         ended,
-        longest_pause: sender.pauses().longest(),
-        latencies: sender.close().await?,
+        longest_pause,
+        latencies,
     })
+}
+
+fn record_arrivals(sender: &mut Sender<'_>, epoch: Epoch, latencies: &mut Latencies) {
+    for (times, arrived) in sender.arrivals() {
+        latencies.record(epoch.until(arrived).saturating_sub(times.sent));
+    }
 }

@@ -18,12 +18,12 @@ use futures_util::future::{LocalBoxFuture, join_all};
 
 use super::consume::OffsetRange;
 #[cfg(feature = "kafka")]
-use crate::client::kafka::{KafkaAdmin, KafkaReceiver, KafkaSender, Levels};
-use crate::client::native::{self, MAX_POLL_RECORDS, NativeAdmin, NativeReceiver, NativeSender};
+use crate::client::kafka::{KafkaAdmin, KafkaReceiver, Levels};
+use crate::client::native::{self, MAX_POLL_RECORDS, NativeAdmin, NativeReceiver};
 #[cfg(feature = "nats")]
-use crate::client::nats::{NatsReceiver, NatsSender};
+use crate::client::nats::NatsReceiver;
 #[cfg(feature = "redis")]
-use crate::client::redis::{RedisAdmin, RedisReceiver, RedisSender};
+use crate::client::redis::{RedisAdmin, RedisReceiver};
 use crate::client::settings::{ClientSettings, Properties, Role, describe};
 use crate::client::{Admin, ClientDescription, Receiver, Sender, TopicOptions, native_config};
 use crate::servers::Servers;
@@ -243,27 +243,10 @@ impl Session {
         &self,
         batch_size: usize,
         linger_ms: u32,
-        progress: &'p AtomicU64,
+        progress: Option<&'p AtomicU64>,
     ) -> Result<Sender<'p>> {
         let options = self.sender_options(batch_size, linger_ms)?;
-        Ok(match &self.servers {
-            Servers::Native(_) => {
-                let sender = NativeSender::new(self.config(), &options, progress);
-                Sender::Native(sender.await?)
-            }
-            #[cfg(feature = "kafka")]
-            Servers::Kafka(servers) => {
-                Sender::Kafka(KafkaSender::new(servers, &options, progress)?)
-            }
-            #[cfg(feature = "nats")]
-            Servers::Nats(servers) => {
-                Sender::Nats(NatsSender::new(servers, &options, progress).await?)
-            }
-            #[cfg(feature = "redis")]
-            Servers::Redis(server) => {
-                Sender::Redis(RedisSender::new(server, &options, progress).await?)
-            }
-        })
+        Sender::connect(&self.servers, &options, progress).await
     }
 
     pub async fn receiver(&self) -> Result<Receiver> {

@@ -14,7 +14,7 @@ use super::consume::{Consumed, OffsetRange, read_ahead, read_repeatedly, share_o
 use super::produce::LINGER_MS;
 use super::session::Session;
 use super::start_barrier::StartBarrier;
-use crate::client::Sender;
+use crate::client::{Record, Sender};
 
 /// Bytes per partition: well within the broker's in-memory tail.
 const BYTES_EACH: usize = 2 << 20;
@@ -39,8 +39,7 @@ pub fn fill(session: &Session, partitions: &[OffsetRange]) -> Result<u64> {
     let records = (BYTES_EACH / record_size).max(1) as u64;
     clients::run_one(&session.options.cores, || {
         unless_failed(async move {
-            let unseen = AtomicU64::new(0);
-            let mut sender = session.sender(BATCH, LINGER_MS, &unseen).await?;
+            let mut sender = session.sender(BATCH, LINGER_MS, None).await?;
             let mut payloads = Payloads::new(record_size);
             let mut sequence = 0;
             for partition in partitions {
@@ -104,7 +103,9 @@ async fn send_to(
             due: epoch.elapsed(),
         });
         let TopicPartition { topic, partition } = &stretch.partition;
-        sender.send(topic, Some(*partition), value).await?;
+        sender
+            .send(topic, Record::new(Some(*partition), value))
+            .await?;
         if sequence % STRIDE == 0 {
             sender.take_ready().await?;
         }

@@ -5,12 +5,11 @@
 //! lead of B's clock, and the smallest such time in each direction bounds the clocks' difference.
 //! Clocks drift, so the bound of a run is the largest of its windows' bounds.
 
-use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use corelog_bench_load::client::settings::ClientSettings;
-use corelog_bench_load::client::{Receiver, Sender};
+use corelog_bench_load::client::{Receiver, Record, Sender};
 use corelog_bench_load::openmessaging::controls::{Counts, Directive};
 use corelog_bench_load::workload::session::Session;
 use corelog_client::{Offset, PartitionIndex, TopicPartition};
@@ -19,9 +18,6 @@ use serde::{Deserialize, Serialize};
 
 use super::Run;
 use crate::results::openmessaging::Clocks;
-
-/// The status topic's bytes are no part of the load.
-static UNCOUNTED: AtomicU64 = AtomicU64::new(0);
 
 const CLOCK_WINDOW: Duration = Duration::from_secs(10);
 
@@ -88,7 +84,7 @@ impl Shares {
         Ok(Self {
             own: share.number,
             topic,
-            sender: session.sender(16 << 10, 0, &UNCOUNTED).await?,
+            sender: session.sender(16 << 10, 0, None).await?,
             receiver,
             peers: peers.collect(),
             window_start: Instant::now(),
@@ -103,7 +99,9 @@ impl Shares {
             status,
         })?;
         self.sender.take_ready().await?;
-        self.sender.send(&self.topic, None, &message).await
+        self.sender
+            .send(&self.topic, Record::new(None, &message))
+            .await
     }
 
     pub(super) async fn flush(&mut self) -> Result<()> {

@@ -87,8 +87,7 @@ impl GroupClients<'_> {
             let attendance = gathering.attendance();
             async move {
                 let outcome = if task < producers {
-                    let unseen = AtomicU64::new(0);
-                    let sender = session.sender(LOAD_BATCH, linger_ms, &unseen);
+                    let sender = session.sender(LOAD_BATCH, linger_ms, None);
                     let mut sender = sender.await?;
                     let number = u32::try_from(task).context("fewer producers than 2^32")?;
                     let mut payloads = payloads.clone();

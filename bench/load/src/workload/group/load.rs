@@ -9,7 +9,7 @@ use corelog_client::PartitionIndex;
 use corelog_testbed::payload::{Epoch, Payloads, Stamp};
 
 use super::{CHECK_INTERVAL, GroupRun};
-use crate::client::Sender;
+use crate::client::{Record, Sender};
 
 /// What a producer of the load has sent.
 pub struct Sent {
@@ -48,7 +48,9 @@ pub(crate) async fn send(
             gathering.sent.fetch_add(1, Ordering::AcqRel);
             sent += 1;
             let partition = PartitionIndex::new(partition);
-            sender.send(topic, Some(partition), value).await?;
+            sender
+                .send(topic, Record::new(Some(partition), value))
+                .await?;
         }
         sender.take_ready().await?;
         tokio::time::sleep(CHECK_INTERVAL).await;

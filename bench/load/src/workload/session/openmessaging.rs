@@ -11,7 +11,6 @@ use super::{FIRST_CONTACT, RESPONSE_TIMEOUT, Session, TOPICS_AT_ONCE, Topic};
 use crate::client::group_member::GroupMember;
 use crate::client::native;
 use crate::client::settings::Role;
-use crate::client::timed_producer::TimedProducer;
 #[cfg(feature = "kafka")]
 use crate::servers::Servers;
 
@@ -84,20 +83,6 @@ impl Session {
             appended += ends.iter().map(|it| it.get().unsigned_abs()).sum::<u64>();
         }
         Ok(appended)
-    }
-
-    pub(crate) async fn timed_producer(
-        &self,
-        topic: &str,
-        batch_size: usize,
-        linger_ms: u32,
-    ) -> Result<TimedProducer> {
-        let options = self.sender_options(batch_size, linger_ms)?;
-        #[cfg(feature = "kafka")]
-        if let Servers::Kafka(servers) = &self.servers {
-            return TimedProducer::kafka(servers, &options, topic);
-        }
-        TimedProducer::native(self.config(), &options, topic).await
     }
 
     pub(crate) async fn group_member(&self, group: &str, topic: &str) -> Result<GroupMember> {
