@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use corelog_client::{ClientConfig, GroupConsumer};
+use corelog_client::{ClientConfig, GroupConsumer, Offset, PartitionIndex};
 
 #[cfg(feature = "kafka")]
 use super::kafka::group_member::KafkaGroupMember;
-use super::native::BATCHES;
+use super::native::{self, BATCHES};
 #[cfg(feature = "kafka")]
 use super::settings::Properties;
 
@@ -23,12 +23,7 @@ pub(crate) enum GroupMember {
 
 impl GroupMember {
     pub(crate) async fn native(config: ClientConfig, group: &str, topic: &str) -> Result<Self> {
-        let config = config
-            .set("group.id", group)
-            .set("enable.auto.commit", true)
-            .set("auto.offset.reset", "earliest");
-        let consumer = GroupConsumer::new(&config).await;
-        let mut consumer = consumer.context("cannot start a member of a group")?;
+        let mut consumer = native::group_consumer(config, group).await?;
         consumer.subscribe([topic])?;
         Ok(Self::Native(consumer))
     }
@@ -48,19 +43,12 @@ impl GroupMember {
     pub(crate) async fn poll(
         &mut self,
         timeout: Duration,
-        mut take: impl FnMut(i32, i64, &[u8]),
+        take: impl FnMut(PartitionIndex, Offset, &[u8]),
     ) -> Result<()> {
         match self {
             Self::Native(consumer) => {
                 let batches = consumer.poll_batches(timeout, BATCHES).await;
-                for batch in batches.context("a consumer failed")? {
-                    let partition = batch.partition.get();
-                    let read = batch.for_each_record(|it| {
-                        take(partition, it.offset.get(), it.value.unwrap_or_default());
-                    });
-                    read.context("a batch cannot be read")?;
-                }
-                Ok(())
+                native::for_each_record(batches.context("a consumer failed")?, take)
             }
             #[cfg(feature = "kafka")]
             Self::Kafka(member) => member.poll(timeout, take).await,

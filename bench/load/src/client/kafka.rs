@@ -28,6 +28,7 @@ use rdkafka::client::DefaultClientContext;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{Consumer, StreamConsumer};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
+use rdkafka::message::BorrowedMessage;
 use rdkafka::metadata::Metadata;
 use rdkafka::producer::{
     BaseRecord, DeliveryResult, NoCustomPartitioner, Producer, ProducerContext,
@@ -39,7 +40,7 @@ use self::log_dirs::LogDirs;
 use self::polled_producer::PolledProducer;
 use super::ack_tracker::AckTracker;
 use super::settings::Properties;
-use super::{ExistingTopic, FreeBytes, Received, Record, SenderOptions, Times, TopicOptions};
+use super::{ExistingTopic, FreeBytes, Record, SenderOptions, Times, TopicOptions};
 
 /// How long a broker may take to respond.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -218,19 +219,13 @@ impl KafkaReceiver {
     pub(crate) async fn poll(
         &mut self,
         timeout: Duration,
-        mut take: impl FnMut(PartitionIndex, &[u8]),
-    ) -> Result<Received> {
-        let mut received = Received::default();
-        let mut next = tokio::time::timeout(timeout, self.consumer.recv())
-            .await
-            .ok();
-        while let Some(message) = next {
+        mut take: impl FnMut(PartitionIndex, Offset, &[u8]),
+    ) -> Result<()> {
+        for message in messages(&self.consumer, timeout).await {
             let message = message.context("a consumer failed")?;
             let partition = PartitionIndex::new(message.partition());
-            let value = message.payload().unwrap_or_default();
-            take(partition, value);
-            received.records += 1;
-            received.bytes += value.len() as u64;
+            let offset = Offset::new(message.offset());
+            take(partition, offset, message.payload().unwrap_or_default());
             let is_here = |(place, _): &(TopicPartition, Offset)| {
                 place.partition == partition && &*place.topic == message.topic()
             };
@@ -239,17 +234,8 @@ impl KafkaReceiver {
                 self.last = found.context("a record came that nobody asked for")?;
             }
             self.places[self.last].1 = Offset::new(message.offset() + 1);
-            next = match received.records < POLL_RECORDS as u64 {
-                true => self.consumer.recv().now_or_never(),
-                false => None,
-            };
         }
-        Ok(received)
-    }
-
-    /// librdkafka does not expose batches, so this counts records.
-    pub(crate) async fn poll_batches(&mut self, timeout: Duration) -> Result<Received> {
-        self.poll(timeout, |_, _| ()).await
+        Ok(())
     }
 
     pub(crate) fn position(&self, partition: &TopicPartition) -> Result<Option<Offset>> {
@@ -264,6 +250,16 @@ impl KafkaReceiver {
         };
         partitions.iter().map(end).collect()
     }
+}
+
+/// Waits up to `timeout` for a message, and adds those that are there when the caller asks for them.
+async fn messages(
+    consumer: &StreamConsumer,
+    timeout: Duration,
+) -> impl Iterator<Item = KafkaResult<BorrowedMessage<'_>>> {
+    let first = tokio::time::timeout(timeout, consumer.recv()).await.ok();
+    let others = std::iter::from_fn(|| consumer.recv().now_or_never());
+    first.into_iter().chain(others).take(POLL_RECORDS)
 }
 
 /// The durability levels that a broker supports.
@@ -375,7 +371,7 @@ impl KafkaAdmin {
             .fetch_metadata(Some("corelog-bench"), self.timeout)?)
     }
 
-    pub(crate) fn free_disk_bytes(&self) -> Result<FreeBytes> {
+    pub(crate) async fn free_disk_bytes(&self) -> Result<FreeBytes> {
         let metadata = self.brokers()?;
         let security = security::settings(&self.servers).collect();
         Ok(self.log_dirs.free_bytes(metadata.brokers(), &security))

@@ -382,19 +382,29 @@ impl Receiver {
         each!(Self, self, client => client.start_at(places).await)
     }
 
-    /// Gives each record's partition and value to `take`. Waits up to `timeout` for the first.
+    /// Gives each record's partition, offset and value to `take`. Waits up to `timeout` for the first.
     pub async fn poll(
         &mut self,
         timeout: Duration,
-        take: impl FnMut(PartitionIndex, &[u8]),
+        mut take: impl FnMut(PartitionIndex, Offset, &[u8]),
     ) -> Result<Received> {
-        each!(Self, self, client => client.poll(timeout, take).await)
+        let mut received = Received::default();
+        let count_and_take = |partition, offset, value: &[u8]| {
+            received.records += 1;
+            received.bytes += value.len() as u64;
+            take(partition, offset, value);
+        };
+        each!(Self, self, client => client.poll(timeout, count_and_take).await)?;
+        Ok(received)
     }
 
     /// Reads without looking at records: whole batches where the client gives them, their CRC
     /// checked, whose bytes are counted then.
     pub(crate) async fn poll_batches(&mut self, timeout: Duration) -> Result<Received> {
-        each!(Self, self, client => client.poll_batches(timeout).await)
+        match self {
+            Self::Native(client) => client.poll_batches(timeout).await,
+            _ => self.poll(timeout, |_, _, _| ()).await,
+        }
     }
 
     /// The next offset to read, once known.
@@ -443,7 +453,13 @@ impl Admin {
     }
 
     pub(crate) async fn topic(&self, name: &str) -> Result<Option<ExistingTopic>> {
-        let found = each!(Self, self, client => client.topic(name).await);
+        let found = match self {
+            Self::Native(client) => client.topic(name).await,
+            #[cfg(feature = "kafka")]
+            Self::Kafka(client) => client.topic(name).await,
+            // Existing streams are never reused: their subjects differ, or their ids are timestamps.
+            _ => Ok(None),
+        };
         found.context("cannot list the topics")
     }
 
@@ -453,10 +469,7 @@ impl Admin {
             Self::Native(client) => client.replication(topic).await,
             #[cfg(feature = "kafka")]
             Self::Kafka(client) => client.replication(topic),
-            #[cfg(feature = "nats")]
-            Self::Nats(_) => return Ok(None),
-            #[cfg(feature = "redis")]
-            Self::Redis(_) => return Ok(None),
+            _ => return Ok(None),
         };
         found
             .map(Some)
@@ -464,28 +477,12 @@ impl Admin {
     }
 
     pub(crate) async fn free_disk_bytes(&self) -> Result<FreeBytes> {
-        match self {
-            Self::Native(client) => client.free_disk_bytes().await,
-            #[cfg(feature = "kafka")]
-            Self::Kafka(client) => client.free_disk_bytes(),
-            #[cfg(feature = "nats")]
-            Self::Nats(client) => client.free_disk_bytes().await,
-            #[cfg(feature = "redis")]
-            Self::Redis(client) => client.free_disk_bytes().await,
-        }
+        each!(Self, self, client => client.free_disk_bytes().await)
     }
 
     /// Returns the topic settings that it has set.
     pub(crate) async fn create_topic(&self, topic: TopicOptions<'_>) -> Result<Properties> {
-        let created = match self {
-            Self::Native(client) => client.create_topic(topic).await,
-            #[cfg(feature = "kafka")]
-            Self::Kafka(client) => client.create_topic(topic).await,
-            #[cfg(feature = "nats")]
-            Self::Nats(client) => client.create_topic(topic).await.and(Ok(Properties::new())),
-            #[cfg(feature = "redis")]
-            Self::Redis(client) => client.create_topic(topic).await.and(Ok(Properties::new())),
-        };
+        let created = each!(Self, self, client => client.create_topic(topic).await);
         created.with_context(|| format!("cannot create topic {}", topic.name))
     }
 
@@ -494,10 +491,7 @@ impl Admin {
             Self::Native(client) => client.try_delete_groups(groups).await,
             #[cfg(feature = "kafka")]
             Self::Kafka(client) => client.try_delete_groups(groups).await,
-            #[cfg(feature = "nats")]
-            Self::Nats(_) => {}
-            #[cfg(feature = "redis")]
-            Self::Redis(_) => {}
+            _ => {}
         }
     }
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use corelog_client::{
-    Admin, ClientConfig, Consumer, Deliveries, NewTopic, Offset, PartitionIndex, Producer,
-    ProducerRecord, SeekTo, SettledRecords, Timestamp, TopicPartition,
+    Admin, ClientConfig, Consumer, ConsumerBatch, Deliveries, GroupConsumer, NewTopic, Offset,
+    PartitionIndex, Producer, ProducerRecord, SeekTo, SettledRecords, Timestamp, TopicPartition,
 };
 use corelog_testbed::replication::Replication;
 use corelog_testbed::shards::{BusiestShard, ShardCounts};
@@ -181,24 +181,13 @@ impl NativeReceiver {
         Ok(())
     }
 
-    /// Gives each record's partition and value to `take`. Waits up to `timeout` for the first.
     pub(crate) async fn poll(
         &mut self,
         timeout: Duration,
-        mut take: impl FnMut(PartitionIndex, &[u8]),
-    ) -> Result<Received> {
+        take: impl FnMut(PartitionIndex, Offset, &[u8]),
+    ) -> Result<()> {
         let batches = self.0.poll_batches(timeout, BATCHES).await;
-        let mut received = Received::default();
-        for batch in batches.context("a consumer failed")? {
-            let looked = batch.for_each_record(|record| {
-                let value = record.value.unwrap_or_default();
-                received.records += 1;
-                received.bytes += value.len() as u64;
-                take(batch.partition, value);
-            });
-            looked.context("a batch cannot be read")?;
-        }
-        Ok(received)
+        for_each_record(batches.context("a consumer failed")?, take)
     }
 
     /// Takes whole batches: validates them, their CRC included, and counts the records in them. The
@@ -228,6 +217,29 @@ impl NativeReceiver {
         };
         partitions.iter().map(end).collect()
     }
+}
+
+pub(super) fn for_each_record(
+    batches: Vec<ConsumerBatch>,
+    mut take: impl FnMut(PartitionIndex, Offset, &[u8]),
+) -> Result<()> {
+    for batch in batches {
+        let read = batch.for_each_record(|it| {
+            take(batch.partition, it.offset, it.value.unwrap_or_default());
+        });
+        read.context("a batch cannot be read")?;
+    }
+    Ok(())
+}
+
+/// A member of `group` that commits by itself. It has no subscription yet.
+pub(crate) async fn group_consumer(config: ClientConfig, group: &str) -> Result<GroupConsumer> {
+    let config = config
+        .set("group.id", group)
+        .set("enable.auto.commit", true)
+        .set("auto.offset.reset", "earliest");
+    let consumer = GroupConsumer::new(&config).await;
+    consumer.context("cannot start a member of a group")
 }
 
 /// Creates and deletes topics.

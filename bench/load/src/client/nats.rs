@@ -21,7 +21,8 @@ use futures_util::stream::{BoxStream, SelectAll, StreamExt};
 use serde::Deserialize;
 
 use super::ack_tracker::AckTracker;
-use super::{ExistingTopic, FreeBytes, Received, Record, SenderOptions, TopicOptions};
+use super::settings::Properties;
+use super::{FreeBytes, Record, SenderOptions, TopicOptions};
 use crate::IN_FLIGHT;
 
 /// How long the servers may take to respond.
@@ -177,30 +178,24 @@ impl NatsReceiver {
     pub(crate) async fn poll(
         &mut self,
         timeout: Duration,
-        mut take: impl FnMut(PartitionIndex, &[u8]),
-    ) -> Result<Received> {
-        let mut received = Received::default();
+        mut take: impl FnMut(PartitionIndex, Offset, &[u8]),
+    ) -> Result<()> {
         let first = tokio::time::timeout(timeout, self.messages.next()).await;
-        let mut next = first.ok().flatten();
-        while let Some((index, message)) = next {
+        let others = std::iter::from_fn(|| self.messages.next().now_or_never().flatten());
+        let messages = first.ok().flatten().into_iter().chain(others);
+        for (index, message) in messages.take(PULL_RECORDS) {
             let message = message.context("a consumer failed")?;
             let info = message.info().map_err(|error| anyhow!(error))?;
             let (place, position) = &mut self.places[index];
             // Sequences start at 1, so a message's sequence is the next offset.
             *position = Offset::new(i64::try_from(info.stream_sequence)?);
-            take(place.partition, &message.payload);
-            received.records += 1;
-            received.bytes += message.payload.len() as u64;
-            next = match received.records < PULL_RECORDS as u64 {
-                true => self.messages.next().now_or_never().flatten(),
-                false => None,
-            };
+            take(
+                place.partition,
+                Offset::new(position.get() - 1),
+                &message.payload,
+            );
         }
-        Ok(received)
-    }
-
-    pub(crate) async fn poll_batches(&mut self, timeout: Duration) -> Result<Received> {
-        self.poll(timeout, |_, _| ()).await
+        Ok(())
     }
 
     pub(crate) fn position(&self, partition: &TopicPartition) -> Result<Option<Offset>> {
@@ -249,13 +244,8 @@ impl NatsAdmin {
         Ok(FreeBytes::from_iter(free))
     }
 
-    /// Existing streams are never reused, because their subjects differ.
-    pub(crate) async fn topic(&self, _name: &str) -> Result<Option<ExistingTopic>> {
-        Ok(None)
-    }
-
     /// The first partition's description tells how many there are.
-    pub(crate) async fn create_topic(&self, topic: TopicOptions<'_>) -> Result<()> {
+    pub(crate) async fn create_topic(&self, topic: TopicOptions<'_>) -> Result<Properties> {
         for partition in 0..topic.partitions {
             let created = self.0.create_stream(Config {
                 name: name(topic.name, partition),
@@ -269,7 +259,7 @@ impl NatsAdmin {
             });
             created.await?;
         }
-        Ok(())
+        Ok(Properties::new())
     }
 
     pub(crate) async fn delete_topic(&self, topic: &str) -> Result<()> {

@@ -15,7 +15,7 @@ use redis::{AsyncConnectionConfig, Client, Pipeline, RedisResult, Value, cmd, pi
 use tokio::task::JoinHandle;
 
 use super::ack_tracker::AckTracker;
-use super::{Received, Record, SenderOptions};
+use super::{Record, SenderOptions};
 use crate::IN_FLIGHT;
 pub(crate) use admin::RedisAdmin;
 
@@ -208,9 +208,8 @@ impl RedisReceiver {
     pub(crate) async fn poll(
         &mut self,
         timeout: Duration,
-        mut take: impl FnMut(PartitionIndex, &[u8]),
-    ) -> Result<Received> {
-        let mut received = Received::default();
+        mut take: impl FnMut(PartitionIndex, Offset, &[u8]),
+    ) -> Result<()> {
         let mut read = cmd("XREAD");
         // 0 would wait forever.
         let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
@@ -227,7 +226,7 @@ impl RedisReceiver {
             read.arg(format!("0-{next}"));
         }
         let streams = match read.query_async(&mut self.connection).await {
-            Ok(Value::Nil) => return Ok(received),
+            Ok(Value::Nil) => return Ok(()),
             Ok(Value::Array(streams)) => streams,
             Ok(other) => bail!("Redis's response to XREAD is not a list of streams: {other:?}"),
             Err(error) => return Err(error).context("a consumer failed"),
@@ -242,17 +241,11 @@ impl RedisReceiver {
                 let [_, Value::BulkString(value)] = list(fields)? else {
                     bail!("Redis returned an entry that this run did not write");
                 };
-                take(partition.partition, value);
-                received.records += 1;
-                received.bytes += value.len() as u64;
                 *next = place_of(id)?;
+                take(partition.partition, Offset::new(next.get() - 1), value);
             }
         }
-        Ok(received)
-    }
-
-    pub(crate) async fn poll_batches(&mut self, timeout: Duration) -> Result<Received> {
-        self.poll(timeout, |_, _| ()).await
+        Ok(())
     }
 
     pub(crate) fn position(&self, partition: &TopicPartition) -> Result<Option<Offset>> {

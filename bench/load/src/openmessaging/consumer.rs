@@ -37,10 +37,10 @@ pub(super) async fn run(run: &ShareRun<'_>, thread: ClientThread<'_>, number: us
             };
             let now = *arrived.get_or_insert_with(since_start);
             let stamp = run.payloads.check_copy(value);
-            let place = (subscription, topic, partition);
+            let place = (subscription, topic, partition.get());
             thread.recorder.borrow_mut().received(
                 place,
-                offset.unsigned_abs(),
+                offset.get().unsigned_abs(),
                 stamp,
                 now,
                 controls.end(),

@@ -101,7 +101,7 @@ async fn read_back(
     let mut consumed = Consumed::start();
     let mut way = ReadProgress::begin(receiver, stretches).await?;
     while !way.is_done() && !interrupt::requested() {
-        let received = receiver.poll(POLL, |partition, value| {
+        let received = receiver.poll(POLL, |partition, _, value| {
             tracker.enter(partition.get(), checker.check(value));
         });
         consumed.add(received.await?, progress);

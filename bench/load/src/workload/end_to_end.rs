@@ -293,7 +293,7 @@ pub(crate) async fn receive(
     let mut moved_at = Instant::now();
     loop {
         let (mut now, mut received) = (None, 0);
-        let polled = receiver.poll(POLL, |partition, value| {
+        let polled = receiver.poll(POLL, |partition, _, value| {
             // All records of a poll share one arrival time.
             let now = *now.get_or_insert_with(|| exchange.epoch.elapsed());
             let stamp = payloads.check(value);

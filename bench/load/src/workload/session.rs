@@ -294,13 +294,7 @@ impl Session {
                 ("auto.commit.interval.ms", &COMMIT_INTERVAL.as_millis()),
             ],
         )?;
-        let config = native::with(self.config(), &settings)
-            .set("group.id", group)
-            .set("enable.auto.commit", true)
-            .set("auto.offset.reset", "earliest");
-        GroupConsumer::new(&config)
-            .await
-            .context("cannot start a member of a group")
+        native::group_consumer(native::with(self.config(), &settings), group).await
     }
 
     /// Deletes a group that all members have left.

@@ -116,7 +116,7 @@ impl Shares {
         let deadline = Instant::now() + time;
         while let Some(left) = deadline.checked_duration_since(Instant::now()) {
             let mut messages = Vec::new();
-            let polled = self.receiver.poll(left, |_, value| {
+            let polled = self.receiver.poll(left, |_, _, value| {
                 messages.push(serde_json::from_slice(value))
             });
             polled.await?;

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use futures_util::FutureExt;
+use corelog_client::{Offset, PartitionIndex};
 use rdkafka::Message;
 use rdkafka::consumer::{Consumer, StreamConsumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
-use super::{POLL_RECORDS, config_with};
+use super::{config_with, messages};
 use crate::client::settings::Properties;
 
 pub(crate) struct KafkaGroupMember(StreamConsumer);
@@ -32,15 +32,13 @@ impl KafkaGroupMember {
     pub(crate) async fn poll(
         &mut self,
         timeout: Duration,
-        mut take: impl FnMut(i32, i64, &[u8]),
+        mut take: impl FnMut(PartitionIndex, Offset, &[u8]),
     ) -> Result<()> {
-        let first = tokio::time::timeout(timeout, self.0.recv()).await.ok();
-        let others = std::iter::from_fn(|| self.0.recv().now_or_never());
-        for message in first.into_iter().chain(others).take(POLL_RECORDS) {
+        for message in messages(&self.0, timeout).await {
             match message {
                 Ok(it) => take(
-                    it.partition(),
-                    it.offset(),
+                    PartitionIndex::new(it.partition()),
+                    Offset::new(it.offset()),
                     it.payload().unwrap_or_default(),
                 ),
                 Err(error) if is_retried(&error) => tracing::debug!("a consumer retries: {error}"),

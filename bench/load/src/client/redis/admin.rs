@@ -10,7 +10,8 @@ use redis::aio::MultiplexedConnection;
 use redis::{InfoDict, cmd};
 
 use super::{connect, key};
-use crate::client::{ExistingTopic, FreeBytes, TopicOptions};
+use crate::client::settings::Properties;
+use crate::client::{FreeBytes, TopicOptions};
 
 pub(crate) struct RedisAdmin {
     connection: MultiplexedConnection,
@@ -64,11 +65,6 @@ impl RedisAdmin {
         Ok(pair.into_iter().nth(1).unwrap_or_default())
     }
 
-    /// Existing streams are never reused, because their entry ids are timestamps.
-    pub(crate) async fn topic(&self, _name: &str) -> Result<Option<ExistingTopic>> {
-        Ok(None)
-    }
-
     /// Derives the durability from the server-wide AOF settings.
     pub(crate) async fn durability(&self) -> Result<Durability> {
         let appendonly = self.setting("appendonly").await?;
@@ -82,7 +78,7 @@ impl RedisAdmin {
     }
 
     /// Only stores the partition count: Redis creates a stream on its first entry.
-    pub(crate) async fn create_topic(&self, topic: TopicOptions<'_>) -> Result<()> {
+    pub(crate) async fn create_topic(&self, topic: TopicOptions<'_>) -> Result<Properties> {
         let mut connection = self.connection.clone();
         let version = self.server_info("redis_version").await?;
         let major = version
@@ -100,7 +96,7 @@ impl RedisAdmin {
             .take();
         let created: Option<String> = creating.query_async(&mut connection).await?;
         ensure!(created.is_some(), "there is a key of that name");
-        Ok(())
+        Ok(Properties::new())
     }
 
     pub(crate) async fn delete_topic(&self, name: &str) -> Result<()> {
