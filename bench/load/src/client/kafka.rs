@@ -1,6 +1,5 @@
 //! librdkafka, for any broker that speaks Kafka's protocol.
 
-mod connection;
 mod connection_error;
 pub(super) mod group_member;
 mod leaders;
@@ -300,7 +299,6 @@ impl Levels {
 pub(crate) struct KafkaAdmin {
     client: AdminClient<DefaultClientContext>,
     log_dirs: LogDirs,
-    servers: String,
     timeout: Duration,
 }
 
@@ -321,8 +319,7 @@ impl KafkaAdmin {
         }
         Ok(Self {
             client: admin,
-            log_dirs: LogDirs::default(),
-            servers: servers.to_owned(),
+            log_dirs: LogDirs::new(servers),
             timeout,
         })
     }
@@ -372,9 +369,7 @@ impl KafkaAdmin {
     }
 
     pub(crate) async fn free_disk_bytes(&self) -> Result<FreeBytes> {
-        let metadata = self.brokers()?;
-        let security = security::settings(&self.servers).collect();
-        Ok(self.log_dirs.free_bytes(metadata.brokers(), &security))
+        Ok(self.log_dirs.free_bytes(self.brokers()?.brokers()).await)
     }
 
     /// Detects the supported durabilities from the broker's reported settings. Creating a topic
