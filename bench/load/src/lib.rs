@@ -3,8 +3,7 @@
 //!
 //! The calling crate is not optimised, and generic or `async` code is compiled in the crate that
 //! uses it. So each timed loop starts in a blocking function without type parameters. The public
-//! `async` functions are for work that is not timed, such as creating topics; those that each
-//! sample calls return boxed futures.
+//! `async` functions are for work that is not timed, and that a run does once.
 
 pub mod ceilings;
 pub mod client;

@@ -12,7 +12,6 @@ pub(crate) mod transactions;
 
 use anyhow::Result;
 use corelog_bench_load::servers::Servers;
-use corelog_bench_load::workload::clients;
 use corelog_bench_load::workload::session::Session;
 use corelog_embedded::{Embedded, Options};
 use corelog_testbed::interrupt;
@@ -61,8 +60,7 @@ fn shard_counts(plan: &Plan, servers: &Servers) -> Result<ShardCounts> {
     if !plan.is_short {
         return Ok(ShardCounts::default());
     }
-    let session = Session::new(plan.session_options(), servers.clone());
-    clients::run_one(&plan.cores, || session.shard_counts())
+    Session::new(plan.session_options(), servers.clone()).shard_counts()
 }
 
 /// Measures the plan's brokers, or an embedded one whose files it removes afterwards.

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use corelog_bench_load::workload::probe;
 use corelog_bench_load::workload::session::Session;
-use corelog_bench_load::workload::{clients, probe};
 use corelog_client::Durability;
 use corelog_testbed::cores;
 use corelog_testbed::interrupt;
@@ -22,8 +22,8 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     warn_once(&session.notes_on_settings());
     let durability = args.durability.unwrap_or(Durability::Written);
     let partitions = args.partitions.unwrap_or(1);
-    let topic = clients::run_one(&plan.cores, || session.create_topic(durability, partitions))?;
+    let topic = session.create_topic(durability, partitions)?;
     let probed = probe::run(&session, &topic, Duration::from_secs(args.duration_s()));
-    let deleted = clients::run_one(&plan.cores, || session.delete_topic(&topic));
+    let deleted = session.delete_topic(&topic);
     interrupt::failure().map_or(probed.and(deleted), |reason| bail!(reason))
 }

@@ -14,8 +14,9 @@ use corelog_testbed::cores::CoreLayout;
 use corelog_testbed::replication::Replication;
 use corelog_testbed::shards::{BusiestShard, ShardCounts};
 use corelog_testbed::{interrupt, leftovers, machine};
-use futures_util::future::{LocalBoxFuture, join_all};
+use futures_util::future::join_all;
 
+use super::clients;
 use super::consume::OffsetRange;
 #[cfg(feature = "kafka")]
 use crate::client::kafka::{KafkaAdmin, KafkaReceiver, Levels};
@@ -189,8 +190,8 @@ impl Session {
     }
 
     /// This may be the first request, so its timeout is short.
-    pub fn shard_counts(&self) -> LocalBoxFuture<'_, Result<ShardCounts>> {
-        Box::pin(async move {
+    pub fn shard_counts(&self) -> Result<ShardCounts> {
+        self.block_on(async || {
             if !self.servers.are_native() {
                 return Ok(ShardCounts::default());
             }
@@ -202,25 +203,18 @@ impl Session {
     }
 
     /// `written` has all partitions of the topic, in order. A failure does not end the run.
-    pub fn busiest_shard<'a>(
-        &'a self,
-        topic: &'a Topic,
-        written: &'a [OffsetRange],
-    ) -> LocalBoxFuture<'a, Option<BusiestShard>> {
-        Box::pin(async move {
-            if !self.servers.are_native() || interrupt::requested() {
-                return None;
-            }
-            let records = Vec::from_iter(written.iter().map(OffsetRange::length));
-            let busiest = async {
-                let admin = NativeAdmin::new(self.config(), FIRST_CONTACT).await?;
-                admin.busiest_shard(&topic.name, &records).await
-            };
-            busiest
-                .await
-                .inspect_err(|error| tracing::warn!("{error:#}"))
-                .ok()?
-        })
+    pub fn busiest_shard(&self, topic: &Topic, written: &[OffsetRange]) -> Option<BusiestShard> {
+        if !self.servers.are_native() || interrupt::requested() {
+            return None;
+        }
+        let records = Vec::from_iter(written.iter().map(OffsetRange::length));
+        let busiest = self.block_on(async || {
+            let admin = NativeAdmin::new(self.config(), FIRST_CONTACT).await?;
+            admin.busiest_shard(&topic.name, &records).await
+        });
+        busiest
+            .inspect_err(|error| tracing::warn!("{error:#}"))
+            .ok()?
     }
 
     /// Of the run's first topic.
@@ -297,10 +291,16 @@ impl Session {
         native::group_consumer(native::with(self.config(), &settings), group).await
     }
 
-    /// Deletes a group that all members have left.
-    pub async fn delete_group(&self, group: &str) -> Result<()> {
-        let admin = NativeAdmin::new(self.config(), RESPONSE_TIMEOUT).await?;
-        admin.delete_group(group).await
+    /// Deletes a group that all members have left. Members that were interrupted may not have left:
+    /// then the group stays until its offsets expire.
+    pub fn delete_group(&self, group: &str) -> Result<()> {
+        if interrupt::requested() {
+            return Ok(());
+        }
+        self.block_on(async || {
+            let admin = NativeAdmin::new(self.config(), RESPONSE_TIMEOUT).await?;
+            admin.delete_group(group).await
+        })
     }
 
     /// The `--topic` topic and its durability, if it exists. This is the first request, so its
@@ -387,12 +387,8 @@ impl Session {
         }
     }
 
-    pub fn create_topic(
-        &self,
-        durability: Durability,
-        partitions: i32,
-    ) -> LocalBoxFuture<'_, Result<Topic>> {
-        Box::pin(async move {
+    pub fn create_topic(&self, durability: Durability, partitions: i32) -> Result<Topic> {
+        self.block_on(async || {
             let number = self.topics.fetch_add(1, Ordering::Relaxed);
             let name = match &self.options.topic {
                 Some(name) => format!("{name}-{number}"),
@@ -488,8 +484,8 @@ impl Session {
 
     /// What the brokers can store together until the fullest has only its reserve left, if all get
     /// equal parts. `None` if they do not tell.
-    pub fn free_disk_bytes(&self) -> LocalBoxFuture<'_, Result<Option<u64>>> {
-        Box::pin(async move {
+    pub fn free_disk_bytes(&self) -> Result<Option<u64>> {
+        self.block_on(async || {
             let admin = self.admin(RESPONSE_TIMEOUT).await?;
             let free = admin.free_disk_bytes().await.unwrap_or_default();
             let room = free
@@ -513,8 +509,8 @@ impl Session {
     }
 
     /// Deletes a topic that this run created.
-    pub fn delete_topic<'a>(&'a self, topic: &'a Topic) -> LocalBoxFuture<'a, Result<()>> {
-        Box::pin(async move {
+    pub fn delete_topic(&self, topic: &Topic) -> Result<()> {
+        self.block_on(async || {
             if topic.existing {
                 return Ok(());
             }
@@ -527,8 +523,8 @@ impl Session {
     }
 
     /// Each partition's end offset, as an empty range.
-    pub fn ends<'a>(&'a self, topic: &'a Topic) -> LocalBoxFuture<'a, Result<Vec<OffsetRange>>> {
-        Box::pin(async move {
+    pub fn ends(&self, topic: &Topic) -> Result<Vec<OffsetRange>> {
+        self.block_on(async || {
             let partitions = Topic::partitions_of(&topic.name, topic.partitions);
             ends_of(&self.offset_reader().await?, partitions).await
         })
@@ -536,12 +532,8 @@ impl Session {
 
     /// The ranges appended since `before`. Waits for `sent` records, since acks=0 records may still
     /// be in flight. On timeout it returns fewer, and the read-back reports which are missing.
-    pub fn written_since<'a>(
-        &'a self,
-        before: &'a [OffsetRange],
-        sent: u64,
-    ) -> LocalBoxFuture<'a, Result<Vec<OffsetRange>>> {
-        Box::pin(async move {
+    pub fn written_since(&self, before: &[OffsetRange], sent: u64) -> Result<Vec<OffsetRange>> {
+        self.block_on(async || {
             let receiver = self.offset_reader().await?;
             let partitions: Vec<TopicPartition> = before
                 .iter()
@@ -562,6 +554,11 @@ impl Session {
                 tokio::time::sleep(ARRIVAL_STEP).await;
             }
         })
+    }
+
+    /// Makes requests that are not timed, on a client core.
+    fn block_on<T: Send>(&self, requests: impl AsyncFn() -> Result<T> + Sync) -> Result<T> {
+        clients::run_one(&self.options.cores, || requests())
     }
 
     async fn admin(&self, timeout: Duration) -> Result<Admin> {

@@ -165,7 +165,7 @@ impl<'a> Run<'a> {
         );
         // The first topic shows the brokers' replication factor.
         session.create_topics(first, durability, partitions).await?;
-        self.check_disk_space().await?;
+        self.check_disk_space()?;
         session
             .create_topics(others, durability, partitions)
             .await?;
@@ -214,7 +214,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    async fn check_disk_space(&self) -> Result<()> {
+    fn check_disk_space(&self) -> Result<()> {
         let load = &self.plan.load;
         if load.backlog_bytes == 0 {
             return Ok(());
@@ -224,7 +224,7 @@ impl<'a> Run<'a> {
         let needed =
             load.backlog_bytes as f64 * replicas as f64 / load.subscriptions_per_topic as f64;
         let mb = |bytes: f64| Thousands::of(bytes / 1e6);
-        let Some(free) = self.session.free_disk_bytes().await?.map(|it| it as f64) else {
+        let Some(free) = self.session.free_disk_bytes()?.map(|it| it as f64) else {
             tracing::warn!(
                 "the backlog takes {} MB of the brokers' disks, whose free space is not known",
                 mb(needed)

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use corelog_bench_load::ceilings::{Served, Transfer};
-use corelog_bench_load::workload::clients;
 use corelog_bench_load::workload::consume::OffsetRange;
 use corelog_bench_load::workload::produce::Produced;
 use corelog_bench_load::workload::session::Topic;
@@ -70,7 +69,7 @@ impl Suite<'_> {
         };
         // Before the deletion, which would slow the bare loop.
         let bare_loop = self.bare_loop_of(&run.part, run.records)?;
-        self.delete(&run.topic)?;
+        self.session.delete_topic(&run.topic)?;
         let what = &run.figure.what;
         figures.notes.push(format!(
             "{what}: the {} measured records were counted by offsets, not read back.",
@@ -124,7 +123,7 @@ impl Suite<'_> {
             self.session.set_retention(Some(retention));
             let topic = self.topic(part.durability, self.plan.partitions)?;
             self.session.set_retention(None);
-            let before = self.ends(&topic)?;
+            let before = self.session.ends(&topic)?;
             let warmed_up = self.warm_up(part, &topic)?;
             let Some(bytes) = self.larger_retention(&warmed_up)? else {
                 let sent = warmed_up.iter().map(|it| it.sent).sum();
@@ -135,7 +134,7 @@ impl Suite<'_> {
                 });
             };
             self.retained_bytes = bytes;
-            self.delete(&topic)?;
+            self.session.delete_topic(&topic)?;
         }
     }
 
@@ -172,7 +171,7 @@ impl Suite<'_> {
             .map(|(before, after)| after - before)
             .filter(|it| *it > 0);
         let sent = warm.sent + produced.iter().map(|it| it.sent).sum::<u64>();
-        let ranges = self.written_since(&warm.before, sent)?;
+        let ranges = self.session.written_since(&warm.before, sent)?;
         let appended: u64 = ranges.iter().map(OffsetRange::length).sum();
         ensure!(
             appended >= sent || interrupt::requested(),
@@ -185,13 +184,11 @@ impl Suite<'_> {
         };
         let slice = Slice::of_producers(records, transfer, observed);
         let longest_pause = produced.iter().map(|it| it.longest_pause).max();
-        let (session, ranges) = (&self.session, &ranges);
-        let busiest = || async move { Ok(session.busiest_shard(topic, ranges).await) };
         let details = Details {
             longest_pause: longest_pause.unwrap_or_default(),
             disk_bytes,
             busiest_shard: match self.plan.is_short {
-                true => clients::run_one(&self.plan.cores, busiest)?,
+                true => self.session.busiest_shard(topic, &ranges),
                 false => None,
             },
         };

@@ -7,7 +7,6 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use corelog_bench_load::workload::clients;
 use corelog_bench_load::workload::consume::{Consumed, OffsetRange};
 use corelog_bench_load::workload::group::{GroupClients, Outcome};
 use corelog_bench_load::workload::session::Topic;
@@ -30,14 +29,14 @@ impl Suite<'_> {
         }
         let topic = self.topic(part.durability, plan.partitions)?;
         let read = self.read_alternately(plan, part, &topic)?;
-        self.delete(&topic)?;
+        self.session.delete_topic(&topic)?;
         let Some((throughput, mut verdict)) = read else {
             return Ok(None);
         };
         // Use a new topic, so that members cannot mistake old records for the load.
         let topic = self.topic(part.durability, plan.partitions)?;
         let rebalance = self.rebalance_under_load(plan, &topic, &mut verdict)?;
-        self.delete(&topic)?;
+        self.session.delete_topic(&topic)?;
         Ok(Some(Group {
             members: plan.members,
             partitions: usize::try_from(topic.partitions).unwrap_or(0),
@@ -128,7 +127,7 @@ impl Suite<'_> {
             progress,
         };
         let (results, observed) = self.watched(|| clients.read(stretches))?;
-        self.delete_group(group)?;
+        self.session.delete_group(group)?;
         let mut all = RecordTracker::default();
         results.iter().for_each(|(_, tracker)| all.merge(tracker));
         let consumed: Vec<&Consumed> = results.iter().map(|(consumed, _)| consumed).collect();
@@ -144,7 +143,7 @@ impl Suite<'_> {
     ) -> Result<Option<Rebalance>> {
         self.progress
             .step("a member joins and leaves", plan.stretch * 4);
-        let ends = self.ends(topic)?;
+        let ends = self.session.ends(topic)?;
         let clients = GroupClients {
             session: &self.session,
             group: &self.session.new_group(),
@@ -154,7 +153,7 @@ impl Suite<'_> {
             progress: self.progress.bytes(),
         };
         let outcomes = clients.rebalance(&ends, plan.rate, plan.stretch)?;
-        self.delete_group(clients.group)?;
+        self.session.delete_group(clients.group)?;
         if interrupt::requested() {
             return Ok(None);
         }
@@ -186,15 +185,5 @@ impl Suite<'_> {
             records: read.sent,
             delivered_twice: read.duplicated,
         }))
-    }
-
-    /// Members that were interrupted may not have left: then the group stays until its offsets
-    /// expire.
-    fn delete_group(&self, group: &str) -> Result<()> {
-        if interrupt::requested() {
-            return Ok(());
-        }
-        let session = &self.session;
-        clients::run_one(&self.plan.cores, || session.delete_group(group))
     }
 }

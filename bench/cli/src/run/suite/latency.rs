@@ -91,7 +91,7 @@ impl Suite<'_> {
         }
         let topic = self.topic(durability, self.plan.partitions)?;
         let exchanged = self.exchange_on(&topic, &[], rate, time, what, None)?;
-        self.delete(&topic)?;
+        self.session.delete_topic(&topic)?;
         Ok(exchanged)
     }
 
@@ -105,7 +105,7 @@ impl Suite<'_> {
         what: &str,
         steady: Option<&SteadyRecorder>,
     ) -> Result<Option<LatencyResult>> {
-        let ends = self.ends(topic)?;
+        let ends = self.session.ends(topic)?;
         self.progress.step(format!("latency, {what}"), time.total);
         let exchange = Exchange {
             topic,
@@ -140,7 +140,7 @@ impl Suite<'_> {
             }
         }
         if self.plan.until == Until::Acknowledged && !interrupt::requested() {
-            let written = self.written_since(&ends, sent.iter().sum())?;
+            let written = self.session.written_since(&ends, sent.iter().sum())?;
             tracker = self.read_all(&written)?.1;
         }
         if interrupt::requested() {

@@ -53,7 +53,7 @@ impl Suite<'_> {
         let topic = self.topic(durability, plan.partitions)?;
         let began = Instant::now();
         let measured = self.many_clients_slice(&topic, &what)?;
-        self.delete(&topic)?;
+        self.session.delete_topic(&topic)?;
         let Some((slice, latencies)) = measured else {
             return Ok(());
         };
@@ -96,7 +96,7 @@ impl Suite<'_> {
         what: &str,
     ) -> Result<Option<(Slice, Latencies)>> {
         let plan = self.plan;
-        let before = self.ends(topic)?;
+        let before = self.session.ends(topic)?;
         self.progress.step(what, plan.times.latency);
         let threads = plan.cores.client_threads().min(plan.producers);
         let (warm_up, measured) = (plan.times.warm_up, plan.times.measured());
@@ -110,7 +110,7 @@ impl Suite<'_> {
             latencies.merge(&result.latencies);
         }
         let all: u64 = sent.iter().sum();
-        let (_, tracker) = self.read_all(&self.written_since(&before, all)?)?;
+        let (_, tracker) = self.read_all(&self.session.written_since(&before, all)?)?;
         if interrupt::requested() {
             return Ok(None);
         }

@@ -55,7 +55,7 @@ impl Suite<'_> {
             }
             drop(beside);
             self.remove_beside()?;
-            self.delete(&topic)?;
+            self.session.delete_topic(&topic)?;
         }
         Ok(self.consumed_from_the_beginning())
     }

@@ -49,7 +49,7 @@ impl Suite<'_> {
             if !plan.has_keys {
                 bare_loop = self.short_bare_loop(part)?;
             }
-            self.delete(&run.topic)?;
+            self.session.delete_topic(&run.topic)?;
             if interrupt::requested() && run.figure.measured_s < Some(1.0) {
                 break;
             }
@@ -132,7 +132,7 @@ impl Suite<'_> {
         let free = match self.scratch {
             Some(scratch) => Some(free_space(scratch.path())?),
             None if session.servers().plain_streams().is_some() => None,
-            None => clients::run_one(&self.plan.cores, || session.free_disk_bytes())?,
+            None => session.free_disk_bytes()?,
         };
         Ok(free.map(|it| self.budget_of(it)))
     }

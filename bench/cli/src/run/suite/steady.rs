@@ -121,7 +121,7 @@ impl Suite<'_> {
                 start_bytes,
                 end_bytes,
             });
-        self.delete(&topic)?;
+        self.session.delete_topic(&topic)?;
         let Some(exchanged) = exchanged else {
             return Ok(());
         };

@@ -32,7 +32,7 @@ impl Suite<'_> {
             self.flush_for(part)?;
             let topic = self.topic(part.durability, self.plan.partitions)?;
             let slice = self.produce_slice(part, &topic, number, &mut Latencies::new())?;
-            self.delete(&topic)?;
+            self.session.delete_topic(&topic)?;
             let Some(slice) = slice else {
                 return Ok(None);
             };

@@ -32,11 +32,11 @@ impl Suite<'_> {
             return Ok(None);
         }
         let topic = self.topic(durability, self.plan.partitions.max(LEAST_PARTITIONS))?;
-        let before = self.ends(&topic)?;
+        let before = self.session.ends(&topic)?;
         let time = self.plan.times.tail;
         self.progress.step("consume from the tail", time);
         let filled = tail::fill(&self.session, &before)?;
-        let stretches = self.written_since(&before, filled)?;
+        let stretches = self.session.written_since(&before, filled)?;
         // Check every record once here, since the timed passes only count batches.
         let (_, tracker) = self.read_all(&stretches)?;
         if !interrupt::requested() {
@@ -51,7 +51,7 @@ impl Suite<'_> {
                 streams.push(self.loopback_stream(time / SLICES)?);
             }
         }
-        self.delete(&topic)?;
+        self.session.delete_topic(&topic)?;
         if interrupt::requested() {
             return Ok(None);
         }

@@ -5,7 +5,6 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 use corelog_bench_load::ceilings::{Served, Transfer};
-use corelog_bench_load::workload::clients;
 use corelog_bench_load::workload::consume::OffsetRange;
 use corelog_bench_load::workload::produce::{self, FullLoad, Produced};
 use corelog_bench_load::workload::session::Topic;
@@ -53,7 +52,7 @@ impl Suite<'_> {
             }
             let topic = self.topic(part.durability, self.plan.partitions)?;
             let slice = self.produce_slice(part, &topic, number, &mut latencies)?;
-            self.delete(&topic)?;
+            self.session.delete_topic(&topic)?;
             slices.extend(slice);
             if !bare_loop_first {
                 bare_loop.extend(self.slice_beside(part, number)?);
@@ -93,7 +92,7 @@ impl Suite<'_> {
         };
         let topic = self.topic(part.durability, 1)?;
         let slice = self.produce_slice(&alone, &topic, number, &mut Latencies::new())?;
-        self.delete(&topic)?;
+        self.session.delete_topic(&topic)?;
         Ok(slice.map(|slice| Served {
             transfer: slice.transfer,
             cpu: slice.observed.broker_cpu,
@@ -108,7 +107,7 @@ impl Suite<'_> {
         number: u32,
         latencies: &mut Latencies,
     ) -> Result<Option<Slice>> {
-        let before = self.ends(topic)?;
+        let before = self.session.ends(topic)?;
         if let Some(scratch) = self.scratch {
             scratch.settle()?;
         }
@@ -124,7 +123,7 @@ impl Suite<'_> {
         let all = || produced.iter().chain(&warmed_up);
         let sent: Vec<u64> = all().map(|part| part.sent).collect();
         let acknowledged = all().map(|part| part.acknowledged).sum();
-        let stretches = self.written_since(&before, sent.iter().sum())?;
+        let stretches = self.session.written_since(&before, sent.iter().sum())?;
         self.progress.step(format!("read back, {name}"), expected);
         let tracker = self.read_back_all(&stretches)?;
         if interrupt::requested() {
@@ -164,14 +163,14 @@ impl Suite<'_> {
 
     /// Writes one slice for repeated reading, and returns what readers must see.
     pub(super) fn write_once(&self, part: &Part, topic: &Topic) -> Result<Written> {
-        let before = self.ends(topic)?;
+        let before = self.session.ends(topic)?;
         let name = self.plan.name.as_deref().unwrap_or("a group");
         let step = format!("produce, for {name}");
         self.progress.step(step, part.slice.expected());
         let produced = self.produce_as(part, topic, 0, None)?;
         let sent: Vec<u64> = produced.iter().map(|part| part.sent).collect();
         Ok(Written {
-            stretches: self.written_since(&before, sent.iter().sum())?,
+            stretches: self.session.written_since(&before, sent.iter().sum())?,
             sent,
             acknowledged: produced.iter().map(|part| part.acknowledged).sum(),
         })
@@ -199,33 +198,9 @@ impl Suite<'_> {
 
     /// The topic to use next: the user's, or a new one.
     pub(super) fn topic(&self, durability: Durability, partitions: i32) -> Result<Topic> {
-        if let Some(topic) = &self.existing {
-            return Ok(topic.clone());
+        match &self.existing {
+            Some(topic) => Ok(topic.clone()),
+            None => self.session.create_topic(durability, partitions),
         }
-        let session = &self.session;
-        clients::run_one(&self.plan.cores, || {
-            session.create_topic(durability, partitions)
-        })
-    }
-
-    pub(super) fn delete(&self, topic: &Topic) -> Result<()> {
-        let session = &self.session;
-        clients::run_one(&self.plan.cores, || session.delete_topic(topic))
-    }
-
-    pub(super) fn ends(&self, topic: &Topic) -> Result<Vec<OffsetRange>> {
-        let session = &self.session;
-        clients::run_one(&self.plan.cores, || session.ends(topic))
-    }
-
-    /// Waits for `sent` records to arrive, and returns each partition's offset range since
-    /// `before`.
-    pub(super) fn written_since(
-        &self,
-        before: &[OffsetRange],
-        sent: u64,
-    ) -> Result<Vec<OffsetRange>> {
-        let session = &self.session;
-        clients::run_one(&self.plan.cores, || session.written_since(before, sent))
     }
 }

@@ -110,7 +110,7 @@ impl Suite<'_> {
         let before = self.shortest_way(durability)?;
         let began = Instant::now();
         let exchanged = self.exchange_on(&topic, &backlog.stretches, rate, time, &what, None)?;
-        self.delete(&topic)?;
+        self.session.delete_topic(&topic)?;
         let Some(exchanged) = exchanged else {
             return Ok(());
         };
