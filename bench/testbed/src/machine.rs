@@ -59,7 +59,7 @@ pub fn others_before_load() -> f64 {
 }
 
 /// What a reader needs to know to compare two reports.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Machine {
     pub cores: usize,
     pub cpu: Option<String>,

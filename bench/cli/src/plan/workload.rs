@@ -243,7 +243,7 @@ impl Kind {
     }
 
     /// Whether it relies on retention to free the disk.
-    pub(super) fn needs_retention(self) -> bool {
+    pub(crate) fn needs_retention(self) -> bool {
         matches!(self, Self::Steady | Self::FullSpeed)
     }
 

@@ -34,7 +34,7 @@ pub(crate) use corelog_bench_load::{Verdict, median, seconds};
 pub(crate) use row_name::{Activity, Label, RowName};
 
 /// The results and their context. Field names are the JSON format, which may only be extended.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Report {
     pub(crate) version: Cow<'static, str>,
     /// The command line that made it.
@@ -129,7 +129,7 @@ fn all_of_it() -> f64 {
 }
 
 /// The load as it was asked for.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Settings {
     /// `embedded`, or the bootstrap servers.
     pub(crate) brokers: String,

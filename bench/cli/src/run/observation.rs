@@ -3,13 +3,14 @@
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use corelog_bench_load::servers::Servers;
+use corelog_bench_load::workload::session::Session;
 use corelog_testbed::interrupt;
 use corelog_testbed::machine::{CpuTimes, Machine, others_before_load};
 use corelog_testbed::scratch::Scratch;
 use corelog_testbed::throttling::Throttling;
 
 use crate::plan::Plan;
-use crate::results::{Report, Settings, Verdict, timeline};
+use crate::results::{Report, Settings, timeline};
 
 pub(super) struct Observation {
     others_before: Option<f64>,
@@ -31,39 +32,29 @@ impl Observation {
         }
     }
 
-    /// A report without rows.
-    pub(super) fn end(self, settings: Settings, scratch: Option<&Scratch>) -> Report {
+    /// Completes a report that has its rows and its settings.
+    pub(super) fn end(
+        self,
+        measured: Report,
+        session: &Session,
+        scratch: Option<&Scratch>,
+    ) -> Report {
         let cpu = CpuTimes::now();
         Report {
             version: env!("CARGO_PKG_VERSION").into(),
             command: command_line(),
             started_unix_s: self.started_unix_s,
             machine: Machine::observe(scratch.map(Scratch::path)),
-            settings,
-            clients: Vec::new(),
-            replication: None,
-            workloads: Vec::new(),
-            ceilings: None,
+            clients: vec![session.client_description()],
+            replication: session.replication(),
             timeline_step_s: timeline::STEP.as_secs_f64(),
-            sustained: Vec::new(),
-            steady: Vec::new(),
-            throughput: Vec::new(),
-            latency: Vec::new(),
-            knees: Vec::new(),
-            group: None,
-            openmessaging: None,
-            is_short: false,
-            verdict: Verdict::default(),
-            notes: Vec::new(),
-            broker: None,
             steal: cpu.steal_since(&self.cpu),
             others: cpu.others_since(&self.cpu),
             others_before: self.others_before,
             throttled: self.throttling.share_since(),
-            thresholds: Vec::new(),
             elapsed_s: self.began.elapsed().as_secs_f64(),
             interrupted: interrupt::requested() && interrupt::failure().is_none(),
-            recordings: Vec::new(),
+            ..measured
         }
     }
 }

@@ -94,11 +94,12 @@ pub(super) fn run(
         .and_then(|()| runtime.block_on(run.durability()))
         .and_then(|it| run.measure(&runtime, it));
     runtime.block_on(run.clean_up());
-    let mut report = observation.end(observation::settings(&plan.base), scratch);
-    report.replication = run.session.replication();
-    report.clients = vec![run.session.client_description()];
-    report.notes = notes;
-
+    let report = Report {
+        settings: observation::settings(&plan.base),
+        notes,
+        ..Report::default()
+    };
+    let report = observation.end(report, &run.session, scratch);
     Ok(report.with_openmessaging(results?))
 }
 

@@ -15,12 +15,11 @@ use corelog_testbed::interrupt;
 use corelog_testbed::latency::Latencies;
 use corelog_testbed::machine::disk_bytes_written;
 use corelog_testbed::quantity::Thousands;
-use corelog_testbed::shards::BusiestShard;
 
-use super::slice::{Slice, span};
-use super::{Measurements, Suite};
+use super::Suite;
+use super::slice::span;
 use crate::plan::{self, Part, SLICE_BYTES};
-use crate::results::{Activity, Busy, Throughput};
+use crate::results::{Activity, Busy, RowName, Throughput};
 
 /// Less than any partition retains.
 const SAMPLE_BYTES: usize = 64 << 10;
@@ -37,15 +36,6 @@ struct WarmTopic {
     sent: u64,
 }
 
-/// What a full-speed slice shows beside its rate.
-struct Details {
-    /// Of any producer.
-    longest_pause: Duration,
-    /// What the embedded broker wrote to a disk.
-    disk_bytes: Option<u64>,
-    busiest_shard: Option<BusiestShard>,
-}
-
 /// A finished run, whose topic the caller deletes.
 pub(super) struct FullSpeed {
     /// Without a ceiling.
@@ -59,11 +49,7 @@ pub(super) struct FullSpeed {
 }
 
 impl Suite<'_> {
-    pub(super) fn measure_full_speed(
-        &mut self,
-        part: &Part,
-        figures: &mut Measurements,
-    ) -> Result<()> {
+    pub(super) fn measure_full_speed(&mut self, part: &Part) -> Result<()> {
         let Some(mut run) = self.run_at_full_speed(part)? else {
             return Ok(());
         };
@@ -71,16 +57,16 @@ impl Suite<'_> {
         let bare_loop = self.bare_loop_of(&run.part, run.records)?;
         self.session.delete_topic(&run.topic)?;
         let what = &run.figure.what;
-        figures.notes.push(format!(
+        self.report.notes.push(format!(
             "{what}: the {} measured records were counted by offsets, not read back.",
             Thousands(run.records)
         ));
         if !run.part.includes_flush {
             let note = format!("{what}: the time includes no flush of the remote disks.");
-            figures.notes.push(note);
+            self.report.notes.push(note);
         }
         run.figure.compare_with_bare_loop(bare_loop.as_slice());
-        figures.sustained.push(run.figure);
+        self.report.sustained.push(run.figure);
         Ok(())
     }
 
@@ -96,24 +82,13 @@ impl Suite<'_> {
         let warm = self.warm_topic(&part)?;
         let batch_bytes = part.batch_size.0;
         let what = self.row(Some(part.durability), Activity::Sustained { batch_bytes });
-        let (slice, details) = self.full_speed_slice(&part, &warm, &what)?;
-        let topic = warm.topic;
-        let sample = limited_to(&part, SAMPLE_BYTES.div_ceil(self.plan.record_size) as u64);
-        self.produce_slice(&sample, &topic, 1, &mut Latencies::new())?;
-        let (records, bytes) = (slice.records, slice.transfer.bytes.max(1));
-        let (clients_busy, busiest) = (slice.observed.own_busy, slice.observed.busiest);
-        let mut figure = self.figure(what, &[slice], |_| None);
-        figure.longest_pause_us = Some(details.longest_pause.as_secs_f64() * 1e6);
-        figure.busiest_shard = details.busiest_shard;
-        figure.disk_bytes_per_byte = details.disk_bytes.map(|it| it as f64 / bytes as f64);
-        Ok(Some(FullSpeed {
-            figure,
-            records,
-            clients_busy,
-            busiest,
-            part,
-            topic,
-        }))
+        let run = self.full_speed_slice(part, warm, what)?;
+        let sample = limited_to(
+            &run.part,
+            SAMPLE_BYTES.div_ceil(self.plan.record_size) as u64,
+        );
+        self.produce_slice(&sample, &run.topic, 1, &mut Latencies::new())?;
+        Ok(Some(run))
     }
 
     /// Starts again with larger segments for as long as the warm-up is too fast for them.
@@ -151,20 +126,12 @@ impl Suite<'_> {
         Ok(self.disk_budget()?.and_then(larger))
     }
 
-    fn full_speed_slice(
-        &self,
-        part: &Part,
-        warm: &WarmTopic,
-        what: &str,
-    ) -> Result<(Slice, Details)> {
-        let topic = &warm.topic;
-        self.flush_for(part)?;
-        self.progress.step(what, part.slice.expected());
+    fn full_speed_slice(&self, part: Part, warm: WarmTopic, what: RowName) -> Result<FullSpeed> {
+        let topic = warm.topic;
+        self.flush_for(&part)?;
+        self.progress.step(&*what, part.slice.expected());
         let written_before = self.scratch.and_then(|_| disk_bytes_written());
-        let (produced, observed) = self.watched_from_start(self.plan.producers, |line| {
-            self.produce_as(part, topic, 0, Some(line))
-        })?;
-        let flushing = self.flush_for(part)?;
+        let (produced, slice) = self.timed_slice(&part, &topic)?;
         let disk_bytes = written_before.zip(disk_bytes_written());
         // A file system in memory counts nothing.
         let disk_bytes = disk_bytes
@@ -177,22 +144,23 @@ impl Suite<'_> {
             appended >= sent || interrupt::requested(),
             "{what}: {sent} records were sent, but only {appended} were appended"
         );
-        let records: u64 = produced.iter().map(|it| it.measured).sum();
-        let transfer = Transfer {
-            bytes: records * self.plan.record_size as u64,
-            elapsed: span(produced.iter().map(|it| (it.started, it.ended))) + flushing,
-        };
-        let slice = Slice::of_producers(records, transfer, observed);
+        let (records, bytes) = (slice.records, slice.transfer.bytes.max(1));
+        let (clients_busy, busiest) = (slice.observed.own_busy, slice.observed.busiest);
         let longest_pause = produced.iter().map(|it| it.longest_pause).max();
-        let details = Details {
-            longest_pause: longest_pause.unwrap_or_default(),
-            disk_bytes,
-            busiest_shard: match self.plan.is_short {
-                true => self.session.busiest_shard(topic, &ranges),
-                false => None,
-            },
-        };
-        Ok((slice, details))
+        let mut figure = self.figure(what, &[slice], |_| None);
+        figure.longest_pause_us = Some(longest_pause.unwrap_or_default().as_secs_f64() * 1e6);
+        figure.disk_bytes_per_byte = disk_bytes.map(|it| it as f64 / bytes as f64);
+        if self.plan.is_short {
+            figure.busiest_shard = self.session.busiest_shard(&topic, &ranges);
+        }
+        Ok(FullSpeed {
+            figure,
+            records,
+            clients_busy,
+            busiest,
+            part,
+            topic,
+        })
     }
 
     /// Writes and flushes as many records, in files of [`SLICE_BYTES`] whose deletion is not timed.

@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
-use corelog_bench_load::workload::consume::{Consumed, OffsetRange};
+use anyhow::Result;
+use corelog_bench_load::workload::consume::OffsetRange;
 use corelog_bench_load::workload::group::{GroupClients, Outcome};
 use corelog_bench_load::workload::session::Topic;
 use corelog_bench_load::workload::tracker::RecordTracker;
@@ -15,6 +15,7 @@ use corelog_testbed::interrupt;
 use corelog_testbed::payload::Payloads;
 
 use super::Suite;
+use super::read_back::Sent;
 use super::slice::Slice;
 use crate::plan::{GroupPlan, Part};
 use crate::results::{
@@ -22,28 +23,29 @@ use crate::results::{
 };
 
 impl Suite<'_> {
-    /// `part` configures how the records are produced.
-    pub(super) fn measure_group(&mut self, plan: &GroupPlan, part: &Part) -> Result<Option<Group>> {
-        if interrupt::requested() {
-            return Ok(None);
-        }
+    /// Does nothing unless the plan has a group. `part` configures how the records are produced.
+    pub(super) fn measure_group(&mut self, part: &Part) -> Result<()> {
+        let Some(plan) = self.plan.group.as_ref().filter(|_| !interrupt::requested()) else {
+            return Ok(());
+        };
         let topic = self.topic(part.durability, plan.partitions)?;
         let read = self.read_alternately(plan, part, &topic)?;
         self.session.delete_topic(&topic)?;
         let Some((throughput, mut verdict)) = read else {
-            return Ok(None);
+            return Ok(());
         };
         // Use a new topic, so that members cannot mistake old records for the load.
         let topic = self.topic(part.durability, plan.partitions)?;
         let rebalance = self.rebalance_under_load(plan, &topic, &mut verdict)?;
         self.session.delete_topic(&topic)?;
-        Ok(Some(Group {
+        self.report.group = Some(Group {
             members: plan.members,
             partitions: usize::try_from(topic.partitions).unwrap_or(0),
             throughput,
             rebalance,
             verdict,
-        }))
+        });
+        Ok(())
     }
 
     /// The group's figure, with that of plain consumers as its ceiling.
@@ -59,7 +61,7 @@ impl Suite<'_> {
             ..part.clone()
         };
         let expected = plan.written.expected();
-        let written = self.write_once(&once, topic)?;
+        let (sent, stretches) = self.write_once(&once, topic)?;
 
         let (mut plain, mut slices) = (Vec::new(), Vec::new());
         let mut verdict = Verdict::default();
@@ -70,21 +72,20 @@ impl Suite<'_> {
                 let name = format!("read by {who}, slice {}", number + 1);
                 self.progress.step(name, expected);
                 let (slice, tracker) = match is_group {
-                    true => self.read_as_group(plan, &topic.name, &written.stretches)?,
-                    false => self.read_all(&written.stretches)?,
+                    true => self.read_as_group(plan, &topic.name, &stretches)?,
+                    false => self.read_all(&stretches)?,
                 };
                 if interrupt::requested() {
                     return Ok(None);
                 }
-                let read = written.verdict(&tracker);
-                let read = read.with_context(|| format!("read by {who}"))?;
+                let read = sent.verdict(&tracker, &format!("read by {who}"))?;
                 if is_group {
                     verdict.add(read);
                     slices.push(slice);
                 } else {
                     // The records were sent once, so count only the first pass.
                     if number == 0 {
-                        self.verdict.add(read);
+                        self.report.verdict.add(read);
                     }
                     plain.push(slice);
                 }
@@ -114,24 +115,22 @@ impl Suite<'_> {
         topic: &str,
         stretches: &[OffsetRange],
     ) -> Result<(Slice, RecordTracker)> {
-        let payloads = &Payloads::new(self.plan.record_size);
-        let (session, progress) = (&self.session, self.progress.bytes());
-        let group = &session.new_group();
-        let members = plan.members;
-        let clients = GroupClients {
-            session,
-            group,
+        let clients = self.group_clients(plan, topic);
+        let read = self.watched_reading(|| clients.read(stretches))?;
+        self.session.delete_group(&clients.group)?;
+        Ok(read)
+    }
+
+    /// Of a new group.
+    fn group_clients<'s>(&'s self, plan: &GroupPlan, topic: &'s str) -> GroupClients<'s> {
+        GroupClients {
+            session: &self.session,
+            group: self.session.new_group(),
             topic,
-            members,
-            payloads,
-            progress,
-        };
-        let (results, observed) = self.watched(|| clients.read(stretches))?;
-        self.session.delete_group(group)?;
-        let mut all = RecordTracker::default();
-        results.iter().for_each(|(_, tracker)| all.merge(tracker));
-        let consumed: Vec<&Consumed> = results.iter().map(|(consumed, _)| consumed).collect();
-        Ok((Slice::of_consumers(&consumed, observed), all))
+            members: plan.members,
+            payloads: Payloads::new(self.plan.record_size),
+            progress: self.progress.bytes(),
+        }
     }
 
     /// `None` if it was interrupted. What the group read is added to `verdict`.
@@ -144,35 +143,26 @@ impl Suite<'_> {
         self.progress
             .step("a member joins and leaves", plan.stretch * 4);
         let ends = self.session.ends(topic)?;
-        let clients = GroupClients {
-            session: &self.session,
-            group: &self.session.new_group(),
-            topic: &topic.name,
-            members: plan.members,
-            payloads: &Payloads::new(self.plan.record_size),
-            progress: self.progress.bytes(),
-        };
+        let clients = self.group_clients(plan, &topic.name);
         let outcomes = clients.rebalance(&ends, plan.rate, plan.stretch)?;
-        self.session.delete_group(clients.group)?;
+        self.session.delete_group(&clients.group)?;
         if interrupt::requested() {
             return Ok(None);
         }
         let mut tracker = RecordTracker::default();
-        let (mut sent, mut acknowledged, mut change) = (Vec::new(), 0, None);
+        let (mut sent, mut change) = (Sent::default(), None);
         let mut records_per_s = 0.0;
         for outcome in &outcomes {
             match outcome {
                 Outcome::Sent(theirs) => {
-                    sent.push(theirs.records);
-                    acknowledged += theirs.acknowledged;
+                    sent.add(theirs.records, theirs.acknowledged);
                     records_per_s += theirs.records as f64 / theirs.elapsed.as_secs_f64().max(1e-9);
                 }
                 Outcome::Read(seen) => tracker.merge(seen),
                 Outcome::Changed(noticed) => change = *noticed,
             }
         }
-        let read = tracker.account(&sent, acknowledged);
-        let read = read.context("a member joins and leaves")?;
+        let read = sent.verdict(&tracker, "a member joins and leaves")?;
         verdict.add(read);
         let micros = |time: Duration| time.as_secs_f64() * 1e6;
         Ok(change.map(|change| Rebalance {

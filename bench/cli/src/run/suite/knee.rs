@@ -11,8 +11,8 @@ use corelog_bench_load::workload::exchange::SendWindow;
 use corelog_protocol::Durability;
 use corelog_testbed::latency::LatencySummary;
 
-use super::{Suite, durabilities};
-use crate::plan::{KneePlan, Part};
+use super::Suite;
+use crate::plan::KneePlan;
 use crate::results::{Activity, Knee, KneeStep, SENT_IN_TIME};
 
 /// Records per second of the first step.
@@ -69,17 +69,8 @@ impl Search {
 }
 
 impl Suite<'_> {
-    /// One for each durability, until the run is interrupted.
-    pub(super) fn find_knees(&mut self, plan: KneePlan, parts: &[Part]) -> Result<Vec<Knee>> {
-        let mut knees = Vec::new();
-        for durability in durabilities(parts) {
-            knees.extend(self.find_knee(plan, durability)?);
-        }
-        Ok(knees)
-    }
-
-    /// `None` if it was interrupted before its end.
-    fn find_knee(&mut self, plan: KneePlan, durability: Durability) -> Result<Option<Knee>> {
+    /// Reports nothing if it is interrupted before its end.
+    pub(super) fn find_knee(&mut self, plan: KneePlan, durability: Durability) -> Result<()> {
         let mut search = Search::new();
         let mut steps = Vec::new();
         while let Some(rate) = search.next() {
@@ -91,7 +82,7 @@ impl Suite<'_> {
             };
             let exchanged = self.exchange_at(durability, Some(rate), time, &what)?;
             let Some(exchanged) = exchanged else {
-                return Ok(None);
+                return Ok(());
             };
             let measured = exchanged.latencies.summary();
             let is_sustained = is_sustained(exchanged.records, exchanged.due, &measured, plan.p99);
@@ -103,12 +94,13 @@ impl Suite<'_> {
                 measured,
             });
         }
-        Ok(Some(Knee {
+        self.report.knees.push(Knee {
             what: self.row(Some(durability), Activity::Knee { p99_bound_us: None }),
             p99_bound_us: plan.p99.as_secs_f64() * 1e6,
             highest_rate: search.sustained,
             steps,
-        }))
+        });
+        Ok(())
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use corelog_bench_load::workload::consume::OffsetRange;
 use corelog_bench_load::workload::exchange::{Exchange, Outcome, SendWindow};
 use corelog_bench_load::workload::session::Topic;
@@ -15,8 +15,9 @@ use corelog_testbed::interrupt;
 use corelog_testbed::latency::Latencies;
 
 use super::Suite;
+use super::read_back::Sent;
 use super::slice::Slice;
-use crate::results::{Activity, Latency, LatencyCeiling, RowName, Until};
+use crate::results::{Activity, Latency, LatencyCeiling, RateCeiling, RowName, Until};
 
 pub(super) const BATCH: usize = 64 << 10;
 
@@ -31,26 +32,60 @@ pub(super) struct LatencyResult {
     /// Includes the warm-up.
     pub(super) broker_cpu: CpuTime,
     /// What was read of the backlog.
-    pub(super) caught_up: Slice,
+    caught_up: Slice,
 }
 
 impl Suite<'_> {
-    pub(super) fn measure_latency(&mut self, durability: Durability) -> Result<Option<Latency>> {
+    /// Uses a new topic, unless it is given one. One more consumer reads that topic's `backlog`
+    /// meanwhile, and gets a row of its own.
+    pub(super) fn measure_latency(
+        &mut self,
+        durability: Durability,
+        topic: Option<Topic>,
+        backlog: &[OffsetRange],
+    ) -> Result<()> {
         let rate = self.plan.rate;
         let what = self.row(Some(durability), Activity::Paced { rate });
-        let time = SendWindow {
-            batch_bytes: BATCH,
-            warm_up: self.plan.times.warm_up,
-            total: self.plan.times.latency,
-        };
+        let time = self.send_window(BATCH);
         let before = self.shortest_way(durability)?;
         let began = Instant::now();
-        let Some(exchanged) = self.exchange_at(durability, rate, time, &what)? else {
-            return Ok(None);
+        let exchanged = match topic {
+            None => self.exchange_at(durability, rate, time, &what)?,
+            Some(topic) => {
+                let exchanged = self.exchange_on(&topic, backlog, rate, time, &what, None)?;
+                self.session.delete_topic(&topic)?;
+                exchanged
+            }
         };
+        let Some(exchanged) = exchanged else {
+            return Ok(());
+        };
+        if !backlog.is_empty() {
+            self.report_catching_up(durability, &exchanged.caught_up);
+        }
         let mut latency = self.latency(what, began, exchanged);
         latency.ceiling = self.latency_ceiling(durability, before, &latency)?;
-        Ok(Some(latency))
+        self.report.latency.push(latency);
+        Ok(())
+    }
+
+    fn report_catching_up(&mut self, durability: Durability, read: &Slice) {
+        let what = self.row(Some(durability), Activity::CatchUp);
+        let mut figure = self.figure(what, std::slice::from_ref(read), |reached| {
+            let read = self.report.ceilings.as_ref()?.sequential_read_mb_per_s;
+            Some(RateCeiling::new("direct sequential read", read, reached))
+        });
+        // The broker's threads served the others as well.
+        figure.cpu_per_gb = None;
+        self.report.throughput.push(figure);
+    }
+
+    pub(super) fn send_window(&self, batch_bytes: usize) -> SendWindow {
+        SendWindow {
+            batch_bytes,
+            warm_up: self.plan.times.warm_up,
+            total: self.plan.times.latency,
+        }
     }
 
     /// Builds the report row, without its ceiling.
@@ -122,36 +157,32 @@ impl Suite<'_> {
         let mut caught_up = Vec::new();
         let mut latencies = Latencies::new();
         let mut tracker = RecordTracker::default();
-        let (mut sent, mut due, mut acknowledged) = (Vec::new(), 0, 0);
-        for outcome in &outcomes {
+        let (mut sent, mut due) = (Sent::default(), 0);
+        for outcome in outcomes {
             match outcome {
                 Outcome::Sent(theirs, until_acknowledged) => {
                     // Empty unless latency is measured to the acknowledgement.
-                    latencies.merge(until_acknowledged);
-                    sent.push(theirs.records);
+                    latencies.merge(&until_acknowledged);
+                    sent.add(theirs.records, theirs.acknowledged);
                     due += theirs.due;
-                    acknowledged += theirs.acknowledged;
                 }
                 Outcome::Received(theirs, seen) => {
-                    latencies.merge(theirs);
-                    tracker.merge(seen);
+                    latencies.merge(&theirs);
+                    tracker.merge(&seen);
                 }
                 Outcome::CaughtUp(consumed) => caught_up.push(consumed),
             }
         }
         if self.plan.until == Until::Acknowledged && !interrupt::requested() {
-            let written = self.session.written_since(&ends, sent.iter().sum())?;
+            let written = self.session.written_since(&ends, sent.records())?;
             tracker = self.read_all(&written)?.1;
         }
-        if interrupt::requested() {
+        if !self.account(&sent, &tracker, &format!("latency, {what}"))? {
             return Ok(None);
         }
-        let verdict = tracker.account(&sent, acknowledged);
-        self.verdict
-            .add(verdict.with_context(|| format!("latency, {what}"))?);
         let linger = Duration::from_millis(self.plan.linger_ms.unwrap_or(0).into());
         Ok(Some(LatencyResult {
-            records: sent.iter().sum(),
+            records: sent.records(),
             due,
             lag: lag.saturating_sub(linger),
             latencies,
@@ -162,7 +193,7 @@ impl Suite<'_> {
 
     /// Measures the second half of the ceiling and merges it with `before`, so that it sees the
     /// same conditions as the broker did.
-    pub(super) fn latency_ceiling(
+    fn latency_ceiling(
         &self,
         durability: Durability,
         before: Option<Latencies>,

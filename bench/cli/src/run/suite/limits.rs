@@ -106,7 +106,7 @@ impl Suite<'_> {
             ceilings.checksum_mb_per_s = Some(checksum.mb_per_s());
             ceilings.copy_mb_per_s = Some(copy.mb_per_s());
         }
-        self.ceilings = Some(ceilings);
+        self.report.ceilings = Some(ceilings);
         Ok(())
     }
 
@@ -144,7 +144,7 @@ impl Suite<'_> {
     /// The interval between records, or `None` if one round trip takes more than half of it.
     fn distance_of_records(&self, durability: Durability) -> Option<Duration> {
         let distance = Duration::from_secs(1).div_f64(self.plan.rate? as f64);
-        let ceilings = self.ceilings.as_ref()?;
+        let ceilings = self.report.ceilings.as_ref()?;
         let write = match durability {
             Durability::Memory => 0.0,
             Durability::Written => ceilings.write_round_trip.p50_us,

@@ -10,8 +10,9 @@ use corelog_protocol::Durability;
 use corelog_testbed::interrupt;
 use corelog_testbed::latency::Latencies;
 
+use super::Suite;
+use super::read_back::Sent;
 use super::slice::{Slice, span};
-use super::{Measurements, Suite};
 use crate::plan::workload::{Kind, Workload};
 use crate::results::{Activity, Latency, LatencyCeiling, RateCeiling};
 
@@ -35,11 +36,7 @@ impl Suite<'_> {
         checked.with_context(|| format!("workload `{}`", workload.name))
     }
 
-    pub(super) fn measure_many_clients(
-        &mut self,
-        durability: Durability,
-        figures: &mut Measurements,
-    ) -> Result<()> {
+    pub(super) fn measure_many_clients(&mut self, durability: Durability) -> Result<()> {
         if interrupt::requested() {
             return Ok(());
         }
@@ -59,7 +56,7 @@ impl Suite<'_> {
         };
         let mut throughput = self.figure(what.clone(), &[slice], |_| None);
         if throughput.busy.is_some_and(|it| it.clients > SATURATED) {
-            figures.notes.push(format!(
+            self.report.notes.push(format!(
                 "{what}: the clients' cores were saturated, so the broker may be faster."
             ));
         }
@@ -84,8 +81,8 @@ impl Suite<'_> {
             throughput.stands_beside(&[served]);
             latency.ceiling = Some(LatencyCeiling::new(ECHO, &echoed, latency.measured.p50_us));
         }
-        figures.throughput.push(throughput);
-        figures.latency.push(latency);
+        self.report.throughput.push(throughput);
+        self.report.latency.push(latency);
         Ok(())
     }
 
@@ -104,18 +101,15 @@ impl Suite<'_> {
         let (results, observed) = self.watched_from_start(threads, |line| {
             many_clients::run(session, topic, threads, warm_up, measured, line, progress)
         })?;
-        let (mut sent, mut latencies) = (Vec::<u64>::new(), Latencies::new());
+        let (mut sent, mut latencies) = (Sent::default(), Latencies::new());
         for result in &results {
-            sent.extend(&result.sent);
+            result.sent.iter().for_each(|it| sent.add(*it, *it));
             latencies.merge(&result.latencies);
         }
-        let all: u64 = sent.iter().sum();
-        let (_, tracker) = self.read_all(&self.session.written_since(&before, all)?)?;
-        if interrupt::requested() {
+        let stretches = self.session.written_since(&before, sent.records())?;
+        if self.read_and_account(&sent, &stretches, what)?.is_none() {
             return Ok(None);
         }
-        let verdict = tracker.account(&sent, all);
-        self.verdict.add(verdict.with_context(|| what.to_owned())?);
         let records = latencies.summary().count;
         let transfer = Transfer {
             bytes: records * plan.record_size as u64,

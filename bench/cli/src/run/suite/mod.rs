@@ -38,10 +38,7 @@ use corelog_testbed::progress::Progress;
 use corelog_testbed::scratch::Scratch;
 
 use crate::plan::{GroupPlan, KneePlan, Part, Plan};
-use crate::results::{
-    Ceilings, Group, Knee, Latency, Recording, Report, RowName, Settings, Steady, Throughput,
-    Verdict,
-};
+use crate::results::{Recording, Report, RowName, Settings};
 use crate::run::LocalBroker;
 use crate::run::observation::{self, Observation};
 use crate::run::setup::warn_once;
@@ -61,29 +58,15 @@ pub(crate) struct Suite<'a> {
     existing: Option<Topic>,
     /// One for each of the broker's cores.
     zero_filled: Vec<ZeroFilled>,
-    ceilings: Option<Ceilings>,
     /// What the partitions of a topic with retention keep together.
     retained_bytes: usize,
-    verdict: Verdict,
     /// How fast every slice was read back.
     read_back: Vec<Slice>,
     /// The read ceiling's slices, paired with `read_back`.
     read_loop: Vec<Served>,
-    recordings: Vec<Recording>,
+    /// What the run has found out so far.
+    report: Report,
     began: Instant,
-}
-
-/// What a run has found out so far.
-#[derive(Default)]
-struct Measurements {
-    sustained: Vec<Throughput>,
-    steady: Vec<Steady>,
-    throughput: Vec<Throughput>,
-    latency: Vec<Latency>,
-    knees: Vec<Knee>,
-    group: Option<Group>,
-    /// What cannot be measured of the brokers, and why.
-    notes: Vec<String>,
 }
 
 impl<'a> Suite<'a> {
@@ -98,12 +81,10 @@ impl<'a> Suite<'a> {
             disk: scratch.and_then(|scratch| DiskFlushes::beneath(scratch.path())),
             existing: None,
             zero_filled: Vec::new(),
-            ceilings: None,
             retained_bytes: steady::RETENTION_BYTES,
-            verdict: Verdict::default(),
             read_back: Vec::new(),
             read_loop: Vec::new(),
-            recordings: Vec::new(),
+            report: Report::default(),
             began: Instant::now(),
         }
     }
@@ -111,81 +92,57 @@ impl<'a> Suite<'a> {
     /// Measures everything; after an interrupt, reports what was measured until then.
     pub(crate) fn run(mut self) -> Result<Report> {
         let observation = Observation::begin(self.plan);
-        let figures = self.measure();
-        let figures = interrupt::failure().map_or(figures, |reason| Err(anyhow!(reason)));
-        if figures.is_err() || interrupt::requested() {
+        let measured = self.measure();
+        let measured = interrupt::failure().map_or(measured, |reason| Err(anyhow!(reason)));
+        if measured.is_err() || interrupt::requested() {
             let session = &self.session;
             clients::runtime()?.block_on(session.delete_leftover_topics());
         }
-        let figures = figures?;
-        Ok(Report {
-            clients: vec![self.session.client_description()],
-            replication: self.session.replication(),
-            workloads: self.plan.workloads.iter().map(|it| self.ran(it)).collect(),
-            sustained: figures.sustained,
-            steady: figures.steady,
-            throughput: figures.throughput,
-            latency: figures.latency,
-            knees: figures.knees,
-            group: figures.group,
-            is_short: self.plan.is_short,
-            verdict: self.verdict,
-            notes: figures.notes,
-            ceilings: self.ceilings.take(),
-            recordings: std::mem::take(&mut self.recordings),
-            ..observation.end(self.settings(self.plan), self.scratch)
-        })
+        measured?;
+        self.report.settings = self.settings(self.plan);
+        self.report.workloads = self.plan.workloads.iter().map(|it| self.ran(it)).collect();
+        self.report.is_short = self.plan.is_short;
+        Ok(observation.end(self.report, &self.session, self.scratch))
     }
 
-    fn measure(&mut self) -> Result<Measurements> {
-        let mut figures = Measurements {
-            notes: self.session.notes_on_settings(),
-            ..Measurements::default()
-        };
-        warn_once(&figures.notes);
-        let possible = self.all_possible(&mut figures)?;
+    fn measure(&mut self) -> Result<()> {
+        self.report.notes = self.session.notes_on_settings();
+        warn_once(&self.report.notes);
+        let possible = self.all_possible()?;
         if self.plan.is_short {
-            self.measure_short(&possible, &mut figures)?;
-            return Ok(figures);
+            return self.measure_short(&possible);
         }
         if let Some(scratch) = self.scratch {
             self.measure_ceilings(scratch)?;
         }
         match self.plan.workloads.is_empty() {
-            true => self.measure_everything(&possible[0], &mut figures)?,
-            false => self.run_workloads(&possible, &mut figures)?,
+            true => self.measure_everything(&possible[0]),
+            false => self.run_workloads(&possible),
         }
-        Ok(figures)
     }
 
     /// Connects to the brokers and validates the plan as [`Suite::run`] does, without measuring.
     pub(crate) fn check(mut self) -> Result<()> {
-        self.all_possible(&mut Measurements::default())?;
-        Ok(())
+        self.all_possible().map(drop)
     }
 
     /// Runs the full report.
-    fn measure_everything(&mut self, parts: &[Part], figures: &mut Measurements) -> Result<()> {
+    fn measure_everything(&mut self, parts: &[Part]) -> Result<()> {
         for part in parts {
-            figures.throughput.extend(self.produce(part)?);
+            self.produce(part)?;
         }
-        let tail = self.consume_from_the_tail(parts[0].durability, Readers::Share)?;
-        figures.throughput.extend(tail);
-        let beginning = self.consumed_from_the_beginning();
-        figures.throughput.extend(beginning);
-        self.measure_latencies(parts, figures)?;
+        self.consume_from_the_tail(parts[0].durability, Readers::Share)?;
+        self.report_reading_back();
+        self.measure_latencies(parts)?;
         for part in sustained_parts(parts) {
-            self.measure_steady(&part, None, figures)?;
+            self.measure_steady(&part, None)?;
         }
-        if let Some(plan) = &self.plan.group {
-            figures.group = self.measure_group(plan, &parts[0])?;
-        }
-        Ok(())
+        self.measure_group(&parts[0])
     }
 
     /// The parts that the target supports, per workload or for the full report. Checked up front,
     /// because a later error would discard earlier results.
-    fn all_possible(&mut self, figures: &mut Measurements) -> Result<Vec<Vec<Part>>> {
+    fn all_possible(&mut self) -> Result<Vec<Vec<Part>>> {
         let session = &self.session;
         let existing = clients::run_one(&self.plan.cores, || session.existing_topic())?;
         let durability = existing.as_ref().and_then(|(_, durability)| *durability);
@@ -194,7 +151,7 @@ impl<'a> Suite<'a> {
             group.check_topic(&topic.name, topic.partitions)?;
         }
         if self.plan.workloads.is_empty() {
-            return Ok(vec![self.possible(self.plan, durability, figures)?]);
+            return Ok(vec![self.possible(self.plan, durability)?]);
         }
         let mut all = Vec::new();
         for workload in &self.plan.workloads {
@@ -203,19 +160,14 @@ impl<'a> Suite<'a> {
             }
             self.check_open_files(workload)?;
             self.session.switch_to(workload.plan.session_options());
-            let parts = self.possible(&workload.plan, durability, figures);
+            let parts = self.possible(&workload.plan, durability);
             all.push(parts.with_context(|| format!("workload `{}`", workload.name))?);
         }
         Ok(all)
     }
 
     /// The supported parts of `plan`, whose options the session has, for topics of this durability.
-    fn possible(
-        &self,
-        plan: &Plan,
-        standing: Option<Durability>,
-        figures: &mut Measurements,
-    ) -> Result<Vec<Part>> {
+    fn possible(&mut self, plan: &Plan, standing: Option<Durability>) -> Result<Vec<Part>> {
         let session = &self.session;
         let durabilities = clients::run_one(&plan.cores, || session.durabilities(standing))?;
         let (parts, note) = match durabilities {
@@ -232,26 +184,27 @@ impl<'a> Suite<'a> {
                 (plan.parts_at(Some(durability)), Some(note))
             }
         };
-        figures
-            .notes
-            .extend(note.filter(|note| !figures.notes.contains(note)));
+        let notes = &mut self.report.notes;
+        notes.extend(note.filter(|note| !notes.contains(note)));
         Ok(parts)
     }
 
     /// Measures latency at each durability, and the knees if requested.
-    fn measure_latencies(&mut self, parts: &[Part], figures: &mut Measurements) -> Result<()> {
+    fn measure_latencies(&mut self, parts: &[Part]) -> Result<()> {
         for durability in durabilities(parts) {
-            figures.latency.extend(self.measure_latency(durability)?);
+            self.measure_latency(durability, None, &[])?;
         }
         if let Some(plan) = self.plan.knee {
-            figures.knees.extend(self.find_knees(plan, parts)?);
+            for durability in durabilities(parts) {
+                self.find_knee(plan, durability)?;
+            }
         }
         Ok(())
     }
 
     /// Saves a result's histogram.
     fn keep(&mut self, what: &RowName, began: Instant, latencies: Latencies) {
-        self.recordings.push(Recording {
+        self.report.recordings.push(Recording {
             what: what.clone(),
             began: began.duration_since(self.began),
             took: began.elapsed(),

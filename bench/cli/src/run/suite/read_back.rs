@@ -3,6 +3,7 @@
 
 use anyhow::{Context, Result};
 use corelog_bench_load::workload::consume::{self, Consumed, OffsetRange};
+use corelog_bench_load::workload::produce::Produced;
 use corelog_bench_load::workload::tracker::RecordTracker;
 use corelog_testbed::interrupt;
 use corelog_testbed::payload::Payloads;
@@ -10,45 +11,100 @@ use corelog_testbed::payload::Payloads;
 use super::Suite;
 use super::slice::{Slice, middle_of};
 use crate::plan::Part;
-use crate::results::{Activity, RateCeiling, Throughput};
+use crate::results::{Activity, RateCeiling, Verdict};
+
+/// What the producers of one sample have sent.
+#[derive(Default)]
+pub(super) struct Sent {
+    by_producer: Vec<u64>,
+    acknowledged: u64,
+}
+
+impl Sent {
+    pub(super) fn of<'a>(produced: impl IntoIterator<Item = &'a Produced>) -> Self {
+        let mut sent = Self::default();
+        produced
+            .into_iter()
+            .for_each(|it| sent.add(it.sent, it.acknowledged));
+        sent
+    }
+
+    /// Adds the producer with the next number.
+    pub(super) fn add(&mut self, records: u64, acknowledged: u64) {
+        self.by_producer.push(records);
+        self.acknowledged += acknowledged;
+    }
+
+    pub(super) fn records(&self) -> u64 {
+        self.by_producer.iter().sum()
+    }
+
+    /// Fails, in the name of `what`, unless all records were acknowledged and `read`.
+    pub(super) fn verdict(&self, read: &RecordTracker, what: &str) -> Result<Verdict> {
+        let verdict = read.account(&self.by_producer, self.acknowledged);
+        verdict.with_context(|| what.to_owned())
+    }
+}
 
 impl Suite<'_> {
-    /// Reads the ranges with all consumers and notes how fast it went.
-    pub(super) fn read_back_all(&mut self, stretches: &[OffsetRange]) -> Result<RecordTracker> {
-        let (slice, tracker) = self.read_all(stretches)?;
-        if !interrupt::requested() {
-            self.read_back.push(slice);
+    /// Adds a sample's verdict to the run's. False after an interrupt, when records may be unread.
+    pub(super) fn account(
+        &mut self,
+        sent: &Sent,
+        read: &RecordTracker,
+        what: &str,
+    ) -> Result<bool> {
+        if interrupt::requested() {
+            return Ok(false);
         }
-        Ok(tracker)
+        self.report.verdict.add(sent.verdict(read, what)?);
+        Ok(true)
+    }
+
+    /// Reads the ranges, and accounts for their records. Returns how fast the reading went, or `None`
+    /// after an interrupt.
+    pub(super) fn read_and_account(
+        &mut self,
+        sent: &Sent,
+        stretches: &[OffsetRange],
+        what: &str,
+    ) -> Result<Option<Slice>> {
+        let (slice, tracker) = self.read_all(stretches)?;
+        Ok(self.account(sent, &tracker, what)?.then_some(slice))
     }
 
     /// Reads the ranges with all consumers.
     pub(super) fn read_all(&self, stretches: &[OffsetRange]) -> Result<(Slice, RecordTracker)> {
         let payloads = &Payloads::new(self.plan.record_size);
         let (session, progress) = (&self.session, self.progress.bytes());
-        let (results, observed) =
-            self.watched(|| consume::read_all(session, stretches, payloads, progress))?;
+        self.watched_reading(|| consume::read_all(session, stretches, payloads, progress))
+    }
+
+    /// Adds up what the consumers of `read` have seen.
+    pub(super) fn watched_reading(
+        &self,
+        read: impl FnOnce() -> Result<Vec<(Consumed, RecordTracker)>>,
+    ) -> Result<(Slice, RecordTracker)> {
+        let (results, observed) = self.watched(read)?;
+        let (consumed, trackers): (Vec<_>, Vec<_>) = results.into_iter().unzip();
         let mut all = RecordTracker::default();
-        results.iter().for_each(|(_, tracker)| all.merge(tracker));
-        let consumed: Vec<&Consumed> = results.iter().map(|(consumed, _)| consumed).collect();
+        trackers.iter().for_each(|it| all.merge(it));
         Ok((Slice::of_consumers(&consumed, observed), all))
     }
 
     /// Each slice writes a backlog and reads it once, because a broker caches what is read again.
-    pub(super) fn catch_up(&mut self, part: &Part) -> Result<Option<Throughput>> {
+    pub(super) fn catch_up(&mut self, part: &Part) -> Result<()> {
         for number in 1..=part.slices {
             if interrupt::requested() {
                 break;
             }
             let topic = self.topic(part.durability, self.plan.partitions)?;
-            let written = self.write_once(part, &topic)?;
-            let records: u64 = written.sent.iter().sum();
-            let beside = self.write_beside(records * self.plan.record_size as u64)?;
+            let (sent, stretches) = self.write_once(part, &topic)?;
+            let beside = self.write_beside(sent.records() * self.plan.record_size as u64)?;
             let step = format!("read from the disk, slice {number}");
             self.progress.step(step.clone(), part.slice.expected());
-            let tracker = self.read_back_all(&written.stretches)?;
-            if !interrupt::requested() {
-                self.verdict.add(written.verdict(&tracker).context(step)?);
+            if let Some(slice) = self.read_and_account(&sent, &stretches, &step)? {
+                self.read_back.push(slice);
                 if let Some(beside) = &beside {
                     self.read_beside(part, beside)?;
                 }
@@ -57,13 +113,14 @@ impl Suite<'_> {
             self.remove_beside()?;
             self.session.delete_topic(&topic)?;
         }
-        Ok(self.consumed_from_the_beginning())
+        self.report_reading_back();
+        Ok(())
     }
 
-    /// The figure that all slices give together.
-    pub(super) fn consumed_from_the_beginning(&self) -> Option<Throughput> {
+    /// Adds the row that all slices give together.
+    pub(super) fn report_reading_back(&mut self) {
         if self.read_back.is_empty() {
-            return None;
+            return;
         }
         let what = self.row(None, Activity::Beginning);
         let mut figure = self.figure(what, &self.read_back, |reached| {
@@ -71,6 +128,6 @@ impl Suite<'_> {
             Some(RateCeiling::new("direct read, send", ceiling, reached))
         });
         figure.stands_beside(&self.read_loop);
-        Some(figure)
+        self.report.throughput.push(figure);
     }
 }

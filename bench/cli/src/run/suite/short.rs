@@ -10,7 +10,7 @@ use corelog_testbed::quantity::Thousands;
 use corelog_testbed::scratch::free_space;
 use corelog_testbed::throttling::Throttling;
 
-use super::{Measurements, Suite};
+use super::Suite;
 use crate::plan::{LARGE_BATCH, Part, Slice};
 use crate::results::outcome::THROTTLED;
 use crate::results::{Busy, Limit, Throughput};
@@ -22,11 +22,7 @@ const EXCEEDED: f64 = 1.1;
 
 impl Suite<'_> {
     /// `possible`: what can be measured of each load.
-    pub(super) fn measure_short(
-        &mut self,
-        possible: &[Vec<Part>],
-        figures: &mut Measurements,
-    ) -> Result<()> {
+    pub(super) fn measure_short(&mut self, possible: &[Vec<Part>]) -> Result<()> {
         let (whole, session) = (self.plan, &self.session);
         let default = clients::run_one(&whole.cores, || session.unconfigured_durability())?;
         let loads = whole.workloads.iter().zip(possible);
@@ -72,14 +68,14 @@ impl Suite<'_> {
                     .for_each(|it| it.ceiling = None);
             }
             let records_per_s = run.figure.records_per_s;
-            figures.sustained.push(run.figure);
+            self.report.sustained.push(run.figure);
             if plan.is_core_sweep {
                 // Each producer stops at its own part of the records.
                 lacks_space |= run.records >= part.slice.records / 10 * 9;
                 continue;
             }
             if records_per_s / 2.0 * plan.times.latency.as_secs_f64() <= part.slice.records as f64 {
-                self.measure_at_half(part, records_per_s, figures)?;
+                self.measure_at_half(part, records_per_s)?;
             } else {
                 lacks_space = true;
             }
@@ -87,7 +83,7 @@ impl Suite<'_> {
         self.plan = whole;
         if counted > 0 && !whole.is_core_sweep {
             let counted = Thousands(counted);
-            figures.notes.push(format!(
+            self.report.notes.push(format!(
                 "Another {counted}, at full speed, were counted by their offsets and not read back."
             ));
         }
@@ -101,11 +97,11 @@ impl Suite<'_> {
                     "Some latencies were not measured: the brokers' disks have too little free space."
                 }
             };
-            figures.notes.push(note.to_owned());
+            self.report.notes.push(note.to_owned());
         }
         if !self.session.servers().are_local() {
             let note = "Below `sync`, the times include no flush of the remote disks.";
-            figures.notes.push(note.to_owned());
+            self.report.notes.push(note.to_owned());
         }
         Ok(())
     }

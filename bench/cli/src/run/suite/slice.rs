@@ -48,7 +48,7 @@ impl Slice {
         }
     }
 
-    pub(super) fn of_consumers(consumed: &[&Consumed], observed: Observed) -> Self {
+    pub(super) fn of_consumers(consumed: &[Consumed], observed: Observed) -> Self {
         Self {
             records: consumed.iter().map(|part| part.records).sum(),
             transfer: Transfer {
@@ -156,7 +156,7 @@ impl Suite<'_> {
 
     /// The ceiling for traffic that does not touch the disk.
     pub(super) fn loopback_ceiling(&self, reached: f64) -> Option<RateCeiling> {
-        let ceilings = self.ceilings.as_ref()?;
+        let ceilings = self.report.ceilings.as_ref()?;
         let stream = ceilings.loopback_stream_mb_per_s;
         Some(RateCeiling::new("loopback stream", stream, reached))
     }

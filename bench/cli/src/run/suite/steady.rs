@@ -10,8 +10,8 @@ use corelog_bench_load::workload::tracker::MOST_RECORDS;
 use corelog_testbed::interrupt;
 use corelog_testbed::latency::Micros;
 
+use super::Suite;
 use super::limits::on_core;
-use super::{Measurements, Suite};
 use crate::plan::Part;
 use crate::results::seconds::LatencyOverTime;
 use crate::results::{Activity, ProcessMemory, RowName, Steady, SteadyCpu};
@@ -24,38 +24,22 @@ const STALL: Duration = Duration::from_millis(50);
 
 impl Suite<'_> {
     /// Without a `rate`, measures the sustained throughput of `part` first and takes half of it.
-    pub(super) fn measure_steady(
-        &mut self,
-        part: &Part,
-        rate: Option<u64>,
-        figures: &mut Measurements,
-    ) -> Result<()> {
+    pub(super) fn measure_steady(&mut self, part: &Part, rate: Option<u64>) -> Result<()> {
         match rate {
-            Some(rate) => self.hold_rate(part, rate, Some(rate), figures),
-            None => match self.measure_sustained(part, figures)? {
-                Some(sustained) => self.measure_at_half(part, sustained, figures),
+            Some(rate) => self.hold_rate(part, rate, Some(rate)),
+            None => match self.measure_sustained(part)? {
+                Some(sustained) => self.measure_at_half(part, sustained),
                 None => Ok(()),
             },
         }
     }
 
-    pub(super) fn measure_at_half(
-        &mut self,
-        part: &Part,
-        records_per_s: f64,
-        figures: &mut Measurements,
-    ) -> Result<()> {
+    pub(super) fn measure_at_half(&mut self, part: &Part, records_per_s: f64) -> Result<()> {
         // Runs are compared by name, so the name leaves out the measured rate.
-        self.hold_rate(part, ((records_per_s / 2.0) as u64).max(1), None, figures)
+        self.hold_rate(part, ((records_per_s / 2.0) as u64).max(1), None)
     }
 
-    fn hold_rate(
-        &mut self,
-        part: &Part,
-        rate: u64,
-        rate_in_name: Option<u64>,
-        figures: &mut Measurements,
-    ) -> Result<()> {
+    fn hold_rate(&mut self, part: &Part, rate: u64, rate_in_name: Option<u64>) -> Result<()> {
         if interrupt::requested() {
             return Ok(());
         }
@@ -75,7 +59,7 @@ impl Suite<'_> {
             .retained_bytes
             .max(2 * usize::try_from(rate)? * self.plan.record_size);
         self.session.set_retention(Some(retained / partitions));
-        let measured = self.run_steady(part, rate, what, figures);
+        let measured = self.run_steady(part, rate, what);
         self.session.set_retention(None);
         measured
     }
@@ -90,19 +74,9 @@ impl Suite<'_> {
         }
     }
 
-    fn run_steady(
-        &mut self,
-        part: &Part,
-        rate: u64,
-        what: RowName,
-        figures: &mut Measurements,
-    ) -> Result<()> {
+    fn run_steady(&mut self, part: &Part, rate: u64, what: RowName) -> Result<()> {
         let durability = part.durability;
-        let time = SendWindow {
-            batch_bytes: part.batch_size.0,
-            warm_up: self.plan.times.warm_up,
-            total: self.plan.times.latency,
-        };
+        let time = self.send_window(part.batch_size.0);
         let recorder = SteadyRecorder::new(time.total - time.warm_up);
         let topic = self.topic(durability, self.plan.partitions)?;
         if let Some(scratch) = self.scratch {
@@ -134,12 +108,12 @@ impl Suite<'_> {
         latency.rate = Some(rate);
         let p99 = Duration::from_secs_f64(latency.measured.p99_us / 1e6);
         if let Some(fsync) = slowest_fsync.filter(|it| is_stall(*it, p99)) {
-            figures.notes.push(format!(
+            self.report.notes.push(format!(
                 "{what}: the disk stalled. The broker's slowest fsync took at least {}.",
                 Micros(fsync.as_secs_f64() * 1e6)
             ));
         }
-        figures.steady.push(Steady {
+        self.report.steady.push(Steady {
             what,
             rate,
             mb_per_s: rate as f64 * self.plan.record_size as f64 / 1e6,
@@ -148,7 +122,7 @@ impl Suite<'_> {
             process_memory,
             broker_cpu,
         });
-        figures.latency.push(latency);
+        self.report.latency.push(latency);
         Ok(())
     }
 

@@ -7,17 +7,13 @@ use corelog_protocol::Durability;
 use corelog_testbed::interrupt;
 use corelog_testbed::latency::Latencies;
 
-use super::{Measurements, Suite};
+use super::Suite;
 use crate::plan::{Part, Slice};
 use crate::results::Activity;
 
 impl Suite<'_> {
     /// Adds the result to `figures` and returns its records per second; `None` if interrupted.
-    pub(super) fn measure_sustained(
-        &mut self,
-        part: &Part,
-        figures: &mut Measurements,
-    ) -> Result<Option<f64>> {
+    pub(super) fn measure_sustained(&mut self, part: &Part) -> Result<Option<f64>> {
         let part = &Part {
             warm_up: Duration::ZERO,
             includes_flush: self.session.servers().are_local(),
@@ -57,9 +53,9 @@ impl Suite<'_> {
         figure.compare_with_bare_loop(&bare_loop);
         let records_per_s = figure.records_per_s;
         if part.includes_flush || durability == Durability::Sync {
-            figures.sustained.push(figure);
+            self.report.sustained.push(figure);
         } else {
-            figures.notes.push(format!(
+            self.report.notes.push(format!(
                 "The disks of remote brokers cannot be flushed from here: at `{durability}`, the \
                  steady rate is half of a burst's."
             ));

@@ -6,15 +6,16 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
-use corelog_bench_load::workload::consume::{Consumed, OffsetRange};
+use anyhow::Result;
+use corelog_bench_load::workload::consume::OffsetRange;
 use corelog_bench_load::workload::tail::{self, Readers};
 use corelog_protocol::Durability;
 use corelog_testbed::interrupt;
 
 use super::Suite;
+use super::read_back::Sent;
 use super::slice::{Slice, middle_of};
-use crate::results::{Activity, Throughput};
+use crate::results::Activity;
 
 /// Minimum partition count, so that a pass is long compared with the round trip that starts it.
 const LEAST_PARTITIONS: i32 = 16;
@@ -27,9 +28,9 @@ impl Suite<'_> {
         &mut self,
         durability: Durability,
         readers: Readers,
-    ) -> Result<Option<Throughput>> {
+    ) -> Result<()> {
         if interrupt::requested() {
-            return Ok(None);
+            return Ok(());
         }
         let topic = self.topic(durability, self.plan.partitions.max(LEAST_PARTITIONS))?;
         let before = self.session.ends(&topic)?;
@@ -38,33 +39,32 @@ impl Suite<'_> {
         let filled = tail::fill(&self.session, &before)?;
         let stretches = self.session.written_since(&before, filled)?;
         // Check every record once here, since the timed passes only count batches.
-        let (_, tracker) = self.read_all(&stretches)?;
-        if !interrupt::requested() {
-            let verdict = tracker.account(&[filled], filled);
-            self.verdict.add(verdict.context("consume from the tail")?);
-        }
+        let mut sent = Sent::default();
+        sent.add(filled, filled);
+        self.read_and_account(&sent, &stretches, "consume from the tail")?;
         let mut slices = Vec::new();
         let mut streams = Vec::new();
         for _ in 0..SLICES {
             slices.push(self.read_tail(&stretches, readers, time / SLICES)?);
-            if self.ceilings.is_some() {
+            if self.report.ceilings.is_some() {
                 streams.push(self.loopback_stream(time / SLICES)?);
             }
         }
         self.session.delete_topic(&topic)?;
         if interrupt::requested() {
-            return Ok(None);
+            return Ok(());
         }
         let what = match readers {
             Readers::Share => self.row(None, Activity::Tail),
             Readers::All => self.row(Some(durability), Activity::FanOut),
         };
-        if let (Some(ceilings), Some(stream)) = (&mut self.ceilings, middle_of(&streams)) {
+        if let (Some(ceilings), Some(stream)) = (&mut self.report.ceilings, middle_of(&streams)) {
             ceilings.loopback_stream_mb_per_s = stream;
         }
         let mut figure = self.figure(what, &slices, |reached| self.loopback_ceiling(reached));
         figure.stands_beside(&streams);
-        Ok(Some(figure))
+        self.report.throughput.push(figure);
+        Ok(())
     }
 
     /// One slice: pass after pass until its time is over.
@@ -79,7 +79,6 @@ impl Suite<'_> {
         let (consumed, observed) = self.watched_from_start(consumers, |line| {
             tail::read(session, stretches, readers, time, line, progress)
         })?;
-        let consumed: Vec<&Consumed> = consumed.iter().collect();
         Ok(Slice::of_consumers(&consumed, observed))
     }
 }

@@ -3,40 +3,25 @@
 
 use std::time::Instant;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use corelog_bench_load::ceilings::{Served, Transfer};
 use corelog_bench_load::workload::consume::OffsetRange;
 use corelog_bench_load::workload::produce::{self, FullLoad, Produced};
 use corelog_bench_load::workload::session::Topic;
 use corelog_bench_load::workload::start_barrier::StartBarrier;
-use corelog_bench_load::workload::tracker::RecordTracker;
 use corelog_protocol::Durability;
 use corelog_testbed::interrupt;
 use corelog_testbed::latency::Latencies;
 
 use super::Suite;
+use super::read_back::Sent;
 use super::slice::{Slice, middle_of, span};
 use crate::plan::{self, OnePartition, Part};
-use crate::results::{Activity, RateCeiling, Throughput, Verdict};
-
-/// What was written once.
-pub(super) struct Written {
-    pub(super) stretches: Vec<OffsetRange>,
-    /// By producer.
-    pub(super) sent: Vec<u64>,
-    pub(super) acknowledged: u64,
-}
-
-impl Written {
-    /// Checks that `read` contains all the written records.
-    pub(super) fn verdict(&self, read: &RecordTracker) -> Result<Verdict> {
-        read.account(&self.sent, self.acknowledged)
-    }
-}
+use crate::results::{Activity, RateCeiling};
 
 impl Suite<'_> {
-    /// One produce figure; `None` if it was interrupted before its first slice ended.
-    pub(super) fn produce(&mut self, part: &Part) -> Result<Option<Throughput>> {
+    /// One produce figure, unless it is interrupted before its first slice ends.
+    pub(super) fn produce(&mut self, part: &Part) -> Result<()> {
         let mut slices = Vec::new();
         let mut bare_loop = Vec::new();
         let mut latencies = Latencies::new();
@@ -59,7 +44,7 @@ impl Suite<'_> {
             }
         }
         if slices.is_empty() {
-            return Ok(None);
+            return Ok(());
         }
         let ceiling = middle_of(&bare_loop);
         let batch_bytes = part.batch_size.0;
@@ -75,7 +60,8 @@ impl Suite<'_> {
         figure.acknowledged_after = Some(latencies.summary());
         figure.acknowledgements = latencies.distribution();
         self.keep(&figure.what, began, latencies);
-        Ok(Some(figure))
+        self.report.throughput.push(figure);
+        Ok(())
     }
 
     /// Runs a baseline slice: the bare loop, or the same load on one partition.
@@ -116,31 +102,33 @@ impl Suite<'_> {
         let expected = part.slice.expected();
         let warmed_up = self.warm_up(part, topic)?;
         self.progress.step(format!("produce, {name}"), expected);
+        let (produced, slice) = self.timed_slice(part, topic)?;
+        let sent = Sent::of(produced.iter().chain(&warmed_up));
+        let stretches = self.session.written_since(&before, sent.records())?;
+        self.progress.step(format!("read back, {name}"), expected);
+        let Some(read) = self.read_and_account(&sent, &stretches, &format!("produce, {name}"))?
+        else {
+            return Ok(None);
+        };
+        self.read_back.push(read);
+        for part in &produced {
+            latencies.merge(&part.latencies);
+        }
+        Ok(Some(slice))
+    }
+
+    /// Runs the producers, and the flush if `part` includes it.
+    pub(super) fn timed_slice(&self, part: &Part, topic: &Topic) -> Result<(Vec<Produced>, Slice)> {
         let (produced, observed) = self.watched_from_start(self.plan.producers, |line| {
             self.produce_as(part, topic, 0, Some(line))
         })?;
         let flushing = self.flush_for(part)?;
-        let all = || produced.iter().chain(&warmed_up);
-        let sent: Vec<u64> = all().map(|part| part.sent).collect();
-        let acknowledged = all().map(|part| part.acknowledged).sum();
-        let stretches = self.session.written_since(&before, sent.iter().sum())?;
-        self.progress.step(format!("read back, {name}"), expected);
-        let tracker = self.read_back_all(&stretches)?;
-        if interrupt::requested() {
-            return Ok(None);
-        }
-        let verdict = tracker.account(&sent, acknowledged);
-        self.verdict
-            .add(verdict.context(format!("produce, {name}"))?);
-        for part in &produced {
-            latencies.merge(&part.latencies);
-        }
         let records: u64 = produced.iter().map(|part| part.measured).sum();
         let transfer = Transfer {
             bytes: records * self.plan.record_size as u64,
             elapsed: span(produced.iter().map(|part| (part.started, part.ended))) + flushing,
         };
-        Ok(Some(Slice::of_producers(records, transfer, observed)))
+        Ok((produced, Slice::of_producers(records, transfer, observed)))
     }
 
     /// Warms up with separate producer numbers, after those of the slice. The records are verified
@@ -161,24 +149,24 @@ impl Suite<'_> {
         self.produce_as(&part, topic, self.plan.producers, None)
     }
 
-    /// Writes one slice for repeated reading, and returns what readers must see.
-    pub(super) fn write_once(&self, part: &Part, topic: &Topic) -> Result<Written> {
+    /// Writes one slice for repeated reading, and returns what readers must see, and where.
+    pub(super) fn write_once(
+        &self,
+        part: &Part,
+        topic: &Topic,
+    ) -> Result<(Sent, Vec<OffsetRange>)> {
         let before = self.session.ends(topic)?;
         let name = self.plan.name.as_deref().unwrap_or("a group");
         let step = format!("produce, for {name}");
         self.progress.step(step, part.slice.expected());
-        let produced = self.produce_as(part, topic, 0, None)?;
-        let sent: Vec<u64> = produced.iter().map(|part| part.sent).collect();
-        Ok(Written {
-            stretches: self.session.written_since(&before, sent.iter().sum())?,
-            sent,
-            acknowledged: produced.iter().map(|part| part.acknowledged).sum(),
-        })
+        let sent = Sent::of(&self.produce_as(part, topic, 0, None)?);
+        let stretches = self.session.written_since(&before, sent.records())?;
+        Ok((sent, stretches))
     }
 
     /// Producer numbers start at `first`. With `line`, timing starts once every producer has
     /// delivered a record.
-    pub(super) fn produce_as(
+    fn produce_as(
         &self,
         part: &Part,
         topic: &Topic,

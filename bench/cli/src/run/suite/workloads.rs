@@ -1,26 +1,20 @@
 //! Runs the workloads sequentially, each with its own plan.
 
-use std::slice;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, Result};
-use corelog_bench_load::workload::exchange::SendWindow;
+use anyhow::Result;
 use corelog_bench_load::workload::tail::Readers;
 use corelog_protocol::Durability;
 use corelog_testbed::interrupt;
 
-use super::{Measurements, Suite};
+use super::Suite;
 use crate::plan::workload::{Kind, Workload};
 use crate::plan::{GroupPlan, KneePlan, Part};
-use crate::results::{Activity, RateCeiling, RowName, WorkloadSummary};
+use crate::results::{Activity, RowName, WorkloadSummary};
 
 impl Suite<'_> {
     /// `possible`: what can be measured of each.
-    pub(super) fn run_workloads(
-        &mut self,
-        possible: &[Vec<Part>],
-        figures: &mut Measurements,
-    ) -> Result<()> {
+    pub(super) fn run_workloads(&mut self, possible: &[Vec<Part>]) -> Result<()> {
         let whole = self.plan;
         for (Workload { kind, plan, .. }, parts) in whole.workloads.iter().zip(possible) {
             if interrupt::requested() {
@@ -30,110 +24,44 @@ impl Suite<'_> {
             self.session.switch_to(plan.session_options());
             self.read_back.clear();
             self.read_loop.clear();
-            self.run_workload(*kind, parts, figures)?;
+            self.run_workload(*kind, parts)?;
         }
         self.plan = whole;
         Ok(())
     }
 
-    fn run_workload(
-        &mut self,
-        kind: Kind,
-        parts: &[Part],
-        figures: &mut Measurements,
-    ) -> Result<()> {
+    fn run_workload(&mut self, kind: Kind, parts: &[Part]) -> Result<()> {
+        let mut each = parts.iter();
+        if kind.needs_retention() {
+            self.warn_of_retention_checks();
+        }
         match kind {
-            Kind::Produce | Kind::ManyPartitions => {
-                for part in parts {
-                    figures.throughput.extend(self.produce(part)?);
-                }
-            }
-            Kind::EndToEnd | Kind::CommitLatency => self.measure_latencies(parts, figures)?,
+            Kind::Produce | Kind::ManyPartitions => each.try_for_each(|it| self.produce(it)),
+            Kind::EndToEnd | Kind::CommitLatency => self.measure_latencies(parts),
             Kind::Consume => {
-                let tail = self.consume_from_the_tail(parts[0].durability, Readers::Share)?;
-                figures.throughput.extend(tail);
-                figures.throughput.extend(self.catch_up(&parts[0])?);
+                self.consume_from_the_tail(parts[0].durability, Readers::Share)?;
+                self.catch_up(&parts[0])
             }
             Kind::FanOut => {
-                for part in parts {
-                    let all = self.consume_from_the_tail(part.durability, Readers::All)?;
-                    figures.throughput.extend(all);
-                }
+                each.try_for_each(|it| self.consume_from_the_tail(it.durability, Readers::All))
             }
-            Kind::Mixed => {
-                for part in parts {
-                    self.mix(part, figures)?;
-                }
-            }
-            Kind::ManyClients => {
-                for part in parts {
-                    self.measure_many_clients(part.durability, figures)?;
-                }
-            }
-            Kind::Steady => {
-                self.warn_of_retention_checks();
-                for part in parts {
-                    self.measure_steady(part, self.plan.rate, figures)?;
-                }
-            }
-            Kind::FullSpeed => {
-                self.warn_of_retention_checks();
-                for part in parts {
-                    self.measure_full_speed(part, figures)?;
-                }
-            }
-            Kind::Rebalance => {
-                if let Some(plan) = &self.plan.group {
-                    figures.group = self.measure_group(plan, &parts[0])?;
-                }
-            }
+            Kind::Mixed => each.try_for_each(|it| self.mix(it)),
+            Kind::ManyClients => each.try_for_each(|it| self.measure_many_clients(it.durability)),
+            Kind::Steady => each.try_for_each(|it| self.measure_steady(it, self.plan.rate)),
+            Kind::FullSpeed => each.try_for_each(|it| self.measure_full_speed(it)),
+            Kind::Rebalance => self.measure_group(&parts[0]),
         }
-        Ok(())
     }
 
     /// Runs rate-limited producers and tailing consumers, while another consumer reads a backlog.
-    fn mix(&mut self, part: &Part, figures: &mut Measurements) -> Result<()> {
+    fn mix(&mut self, part: &Part) -> Result<()> {
         if interrupt::requested() {
             return Ok(());
         }
-        let durability = part.durability;
-        let topic = self.topic(durability, self.plan.partitions)?;
-        let backlog = self.write_once(part, &topic)?;
-        let (_, tracker) = self.read_all(&backlog.stretches)?;
-        let time = SendWindow {
-            batch_bytes: super::latency::BATCH,
-            warm_up: self.plan.times.warm_up,
-            total: self.plan.times.latency,
-        };
-        let rate = self.plan.rate;
-        let what = self.row(Some(durability), Activity::Paced { rate });
-        let before = self.shortest_way(durability)?;
-        let began = Instant::now();
-        let exchanged = self.exchange_on(&topic, &backlog.stretches, rate, time, &what, None)?;
-        self.session.delete_topic(&topic)?;
-        let Some(exchanged) = exchanged else {
-            return Ok(());
-        };
-        let verdict = backlog
-            .verdict(&tracker)
-            .context("the records to catch up on")?;
-        self.verdict.add(verdict);
-        let caught_up = self.row(Some(durability), Activity::CatchUp);
-        let mut caught_up = self.figure(
-            caught_up,
-            slice::from_ref(&exchanged.caught_up),
-            |reached| {
-                let read = self.ceilings.as_ref()?.sequential_read_mb_per_s;
-                Some(RateCeiling::new("direct sequential read", read, reached))
-            },
-        );
-        // The broker's threads served the others as well.
-        caught_up.cpu_per_gb = None;
-        let mut latency = self.latency(what, began, exchanged);
-        latency.ceiling = self.latency_ceiling(durability, before, &latency)?;
-        figures.latency.push(latency);
-        figures.throughput.push(caught_up);
-        Ok(())
+        let topic = self.topic(part.durability, self.plan.partitions)?;
+        let (sent, backlog) = self.write_once(part, &topic)?;
+        self.read_and_account(&sent, &backlog, "the records to catch up on")?;
+        self.measure_latency(part.durability, Some(topic), &backlog)
     }
 
     /// For the report.

@@ -1,5 +1,6 @@
 //! Starts the members of a group, and the producers beside them.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
@@ -22,10 +23,10 @@ const LOAD_BATCH: usize = 64 << 10;
 pub struct GroupClients<'a> {
     pub session: &'a Session,
     /// A group that nobody has used.
-    pub group: &'a str,
+    pub group: String,
     pub topic: &'a str,
     pub members: usize,
-    pub payloads: &'a Payloads,
+    pub payloads: Payloads,
     /// Counts the bytes read.
     pub progress: &'a AtomicU64,
 }
@@ -40,25 +41,29 @@ pub enum Outcome {
 impl GroupClients<'_> {
     /// Reads the ranges once, and returns what each member has read.
     pub fn read(&self, stretches: &[OffsetRange]) -> Result<Vec<(Consumed, RecordTracker)>> {
-        let Self {
-            session,
-            group,
-            topic,
-            members,
-            payloads,
-            progress,
-        } = *self;
-        let gathering = &GroupRun::new(members, stretches, 0);
-        clients::run(&session.options.cores, members, |number| {
+        let gathering = &GroupRun::new(self.members, stretches, 0);
+        clients::run(&self.session.options.cores, self.members, |number| {
             let attendance = gathering.attendance();
             async move {
-                let consumer = session.group_consumer(group).await?;
-                let member = Member::new(consumer, number, gathering, payloads, progress);
-                let read = member.attend(topic).await?;
+                let read = self.read_as(number, gathering).await?;
                 attendance.done();
                 Ok(read)
             }
         })
+    }
+
+    /// The member after the last one is the one that joins and leaves.
+    async fn read_as(
+        &self,
+        number: usize,
+        gathering: &Arc<GroupRun>,
+    ) -> Result<(Consumed, RecordTracker)> {
+        let consumer = self.session.group_consumer(&self.group).await?;
+        let member = Member::new(consumer, number, gathering, &self.payloads, self.progress);
+        match number < self.members {
+            true => member.attend(self.topic).await,
+            false => member.come_and_go(self.topic).await,
+        }
     }
 
     /// Sends `rate` records a second after `ends`, while one more member joins for `stretch`.
@@ -71,14 +76,7 @@ impl GroupClients<'_> {
         rate: u64,
         stretch: Duration,
     ) -> Result<Vec<Outcome>> {
-        let Self {
-            session,
-            group,
-            topic,
-            members,
-            payloads,
-            progress,
-        } = *self;
+        let (session, topic, members) = (self.session, self.topic, self.members);
         let producers = session.options.producers;
         let gathering = &GroupRun::new(members, ends, producers);
         let rate = rate as f64 / producers as f64;
@@ -90,20 +88,13 @@ impl GroupClients<'_> {
                     let sender = session.sender(LOAD_BATCH, linger_ms, None);
                     let mut sender = sender.await?;
                     let number = u32::try_from(task).context("fewer producers than 2^32")?;
-                    let mut payloads = payloads.clone();
+                    let mut payloads = self.payloads.clone();
                     let sent =
                         send(&mut sender, topic, number, rate, &mut payloads, gathering).await?;
                     sender.close().await?;
                     Outcome::Sent(sent)
                 } else if task <= producers + members {
-                    let number = task - producers;
-                    let consumer = session.group_consumer(group).await?;
-                    let member = Member::new(consumer, number, gathering, payloads, progress);
-                    let (_, tracker) = match number < members {
-                        true => member.attend(topic).await?,
-                        false => member.come_and_go(topic).await?,
-                    };
-                    Outcome::Read(tracker)
+                    Outcome::Read(self.read_as(task - producers, gathering).await?.1)
                 } else {
                     Outcome::Changed(conduct(gathering, stretch).await?)
                 };
