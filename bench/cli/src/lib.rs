@@ -28,7 +28,6 @@ use corelog_testbed::{cores, interrupt};
 use args::{Args, Command};
 use output::{OutputFile, ReportFiles, conclude, failure_without_figures, show};
 use plan::Plan;
-use plan::openmessaging::OpenMessagingPlan;
 use plan::workload::presets::{self, Preset};
 use render::compare::{Comparison, Run};
 use render::side_by_side::SideBySide;
@@ -247,14 +246,8 @@ fn run_core_sweep(args: &Args) -> Result<Status> {
 
 fn run(args: &Args) -> Result<Status> {
     let (cores, thresholds) = (cores::available(), thresholds(args)?);
-    if let Some(path) = args.openmessaging_file() {
-        let plan = OpenMessagingPlan::new(args, path, &cores)?;
-        let files = ReportFiles::create(args)?;
-        interrupt::watch()?;
-        return files.write(args, &thresholds, run::openmessaging(&plan));
-    }
-    let plan = Plan::new(args, &cores)?;
+    let plan = Plan::of_run(args, &cores)?;
     let files = ReportFiles::create(args)?;
     interrupt::watch()?;
-    files.write(args, &thresholds, run::suite(args, plan))
+    files.write(args, &thresholds, run::once(args, plan))
 }

@@ -9,6 +9,7 @@ mod text_file;
 pub(crate) mod workload;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -26,6 +27,7 @@ use crate::args::Args;
 pub(crate) use corelog_bench_load::workload::end_to_end::Until;
 pub(crate) use corelog_bench_load::{IN_FLIGHT, SLICE_BYTES};
 pub(crate) use group::GroupPlan;
+use openmessaging::OpenMessagingPlan;
 use workload::Workload;
 
 const RECORD_SIZE: ByteSize = ByteSize(1 << 10);
@@ -78,6 +80,8 @@ pub(crate) struct Plan {
     pub(crate) has_keys: bool,
     /// To be run instead of the full report, each by its own plan.
     pub(crate) workloads: Vec<Workload>,
+    /// To be run instead, too. Set by [`Plan::of_run`].
+    pub(crate) openmessaging: Option<Arc<OpenMessagingPlan>>,
 }
 
 /// One produce measurement: the median of several slices, each paired with a bare loop slice.
@@ -172,6 +176,14 @@ impl Times {
 }
 
 impl Plan {
+    /// Like [`Plan::new`], and also reads a workload file of the OpenMessaging Benchmark.
+    pub(crate) fn of_run(args: &Args, available_cores: &[usize]) -> Result<Self> {
+        match args.openmessaging_file() {
+            Some(path) => openmessaging::translate(args, path, available_cores),
+            None => Self::new(args, available_cores),
+        }
+    }
+
     pub(crate) fn new(args: &Args, available_cores: &[usize]) -> Result<Self> {
         let (broker, clients) = (args.cores.as_ref(), args.client_cores.as_ref());
         let cores = match &args.brokers {
@@ -185,7 +197,7 @@ impl Plan {
         Self::on(args, cores)
     }
 
-    fn on(args: &Args, cores: CoreLayout) -> Result<Self> {
+    pub(crate) fn on(args: &Args, cores: CoreLayout) -> Result<Self> {
         let record_size = args.record_size.unwrap_or(RECORD_SIZE);
         within(
             "--record-size",
@@ -258,6 +270,7 @@ impl Plan {
             is_core_sweep: args.sweep_cores.is_some(),
             has_keys: false,
             workloads: Vec::new(),
+            openmessaging: None,
         };
         if plan.is_short {
             plan.workloads = short::workloads(args, &plan);
@@ -293,7 +306,7 @@ impl Plan {
 
     /// Whether a workload relies on retention to free the disk.
     pub(crate) fn needs_retention(&self) -> bool {
-        self.workloads.iter().any(|it| it.kind.needs_retention())
+        self.openmessaging.is_some() || self.workloads.iter().any(|it| it.kind.needs_retention())
     }
 
     pub(crate) fn session_options(&self) -> SessionOptions {

@@ -74,7 +74,7 @@ impl Epoch {
 }
 
 /// Record values of one size.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct Payloads {
     /// The values of a workload file, which are sent in turn. `None`: random letters.
     pool: Option<Vec<u8>>,

@@ -5,6 +5,7 @@ mod file;
 mod tests;
 
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use corelog_protocol::Durability;
@@ -27,6 +28,8 @@ const MOST_INTERVALS: u64 = 1000;
 /// The same limit for a file that sets `sampleRateMillis`.
 const MOST_SAMPLES: u64 = 20_000;
 
+/// What such a file adds to a [`Plan`].
+#[derive(Debug)]
 pub(crate) struct OpenMessagingPlan {
     pub(crate) load: Load,
     pub(crate) payloads: Payloads,
@@ -37,25 +40,24 @@ pub(crate) struct OpenMessagingPlan {
     pub(crate) share: Share,
     /// `None`: as soon as the clients are ready.
     pub(crate) start: Option<Timestamp>,
-    /// Brokers, cores and the clients' other settings.
-    pub(crate) base: Plan,
 }
 
-impl OpenMessagingPlan {
-    pub(crate) fn new(args: &Args, path: &Path, available_cores: &[usize]) -> Result<Self> {
-        let (load, payloads) = read(path)?;
-        let load = scaled(load, args)?;
-        let mut base = Plan::new(args, available_cores)?;
-        if let Some(name) = base.brokers.as_ref().and_then(|it| it.plain_streams()) {
-            anyhow::bail!(
-                "{} needs consumer groups, which {name} lacks",
-                path.display()
-            );
-        }
-        base.partitions = load.partitions_per_topic;
-        base.record_size = load.message_bytes;
-        (base.producers, base.consumers) = (load.producers(), load.consumers());
-        Ok(Self {
+pub(super) fn translate(args: &Args, path: &Path, available_cores: &[usize]) -> Result<Plan> {
+    let (load, payloads) = read(path)?;
+    let load = scaled(load, args)?;
+    let base = Plan::new(args, available_cores)?;
+    if let Some(name) = base.brokers.as_ref().and_then(|it| it.plain_streams()) {
+        anyhow::bail!(
+            "{} needs consumer groups, which {name} lacks",
+            path.display()
+        );
+    }
+    Ok(Plan {
+        partitions: load.partitions_per_topic,
+        record_size: load.message_bytes,
+        producers: load.producers(),
+        consumers: load.consumers(),
+        openmessaging: Some(Arc::new(OpenMessagingPlan {
             load,
             payloads,
             durability: args.durability,
@@ -63,9 +65,9 @@ impl OpenMessagingPlan {
             linger_ms: args.linger_ms.unwrap_or(LINGER_MS),
             share: args.openmessaging.share.unwrap_or(Share::WHOLE),
             start: args.openmessaging.start_at,
-            base,
-        })
-    }
+        })),
+        ..base
+    })
 }
 
 /// `--duration` scales the warm-up too, and both it and `--rate` scale the backlog, so that

@@ -7,8 +7,7 @@ use anyhow::{Context, Result, ensure};
 use corelog_testbed::interrupt;
 use corelog_testbed::scratch::Scratch;
 
-use super::suite::Suite;
-use super::{BROKER_DIR, on_embedded};
+use super::{BROKER_DIR, create_scratch, measure_embedded};
 use crate::plan::Plan;
 use crate::results::Report;
 use crate::results::core_sweep::CoreSweep;
@@ -16,8 +15,7 @@ use crate::results::outcome::{Outcome, Status};
 
 /// After an interrupt or a failure, reports the completed steps.
 pub(crate) fn run(steps: &[Plan]) -> Result<CoreSweep> {
-    let scratch = Scratch::create(&steps[0].data_dir)?;
-    interrupt::remove_at_exit(scratch.path());
+    let scratch = create_scratch(&steps[0])?;
     let (mut reports, mut ending) = (Vec::new(), Outcome::default());
     for (index, plan) in steps.iter().enumerate() {
         if stderr().is_terminal() {
@@ -45,9 +43,7 @@ pub(crate) fn run(steps: &[Plan]) -> Result<CoreSweep> {
 }
 
 fn measure(plan: &Plan, scratch: &Scratch) -> Result<Report> {
-    let report = on_embedded(plan, scratch, plan.needs_retention(), |servers, local| {
-        Suite::new(plan, servers, local).run()
-    })?;
+    let report = measure_embedded(plan, scratch)?;
     let dir = scratch.join(BROKER_DIR);
     fs::remove_dir_all(&dir).with_context(|| format!("cannot remove {}", dir.display()))?;
     scratch.settle()?;

@@ -20,7 +20,6 @@ use corelog_testbed::shards::ShardCounts;
 
 use crate::args::Args;
 use crate::plan::Plan;
-use crate::plan::openmessaging::OpenMessagingPlan;
 use crate::results::Report;
 use suite::Suite;
 
@@ -31,28 +30,27 @@ pub(crate) use setup::set_up;
 /// The embedded broker's data directory, within the run's.
 const BROKER_DIR: &str = "broker";
 
-/// The embedded broker, and the run's directory on its disk.
-#[derive(Clone, Copy)]
-pub(crate) struct LocalBroker<'a> {
-    scratch: &'a Scratch,
-    embedded: &'a Embedded,
-}
-
-pub(crate) fn suite(args: &Args, plan: Plan) -> Result<Report> {
-    let shards = match &plan.brokers {
-        Some(brokers) => shard_counts(&plan, brokers)?,
-        None => plan.shards,
+/// Measures the plan's brokers, or an embedded one whose files it removes afterwards.
+pub(crate) fn once(args: &Args, plan: Plan) -> Result<Report> {
+    let Some(brokers) = plan.brokers.clone() else {
+        return measure_embedded(&plan, &create_scratch(&plan)?);
     };
-    let plan = &plan.for_shards(args, shards);
-    on_brokers(plan, plan.needs_retention(), |servers, local| {
-        Suite::new(plan, servers, local).run()
-    })
+    let shards = shard_counts(&plan, &brokers)?;
+    measure(&plan.for_shards(args, shards), brokers, None, None)
 }
 
-pub(crate) fn openmessaging(plan: &OpenMessagingPlan) -> Result<Report> {
-    on_brokers(&plan.base, true, |servers, local| {
-        openmessaging::run(plan, servers, local.map(|it| it.scratch))
-    })
+/// `scratch` is the run's directory, if these are the embedded broker's `servers`. Only a run that has
+/// the `embedded` broker to itself measures ceilings.
+fn measure(
+    plan: &Plan,
+    servers: Servers,
+    scratch: Option<&Scratch>,
+    embedded: Option<&Embedded>,
+) -> Result<Report> {
+    match &plan.openmessaging {
+        Some(file) => openmessaging::run(plan, file, servers, scratch),
+        None => Suite::new(plan, servers, scratch.zip(embedded)).run(),
+    }
 }
 
 /// Asks the brokers only if the plan's loads depend on the answer.
@@ -63,42 +61,39 @@ fn shard_counts(plan: &Plan, servers: &Servers) -> Result<ShardCounts> {
     Session::new(plan.session_options(), servers.clone()).shard_counts()
 }
 
-/// Measures the plan's brokers, or an embedded one whose files it removes afterwards.
-fn on_brokers(
-    plan: &Plan,
-    needs_retention: bool,
-    measure: impl FnOnce(Servers, Option<LocalBroker<'_>>) -> Result<Report>,
-) -> Result<Report> {
-    if let Some(brokers) = &plan.brokers {
-        return measure(brokers.clone(), None);
-    }
-    let scratch = Scratch::create(&plan.data_dir)?;
-    interrupt::remove_at_exit(scratch.path());
-    on_embedded(plan, &scratch, needs_retention, measure)
-}
-
-fn on_embedded(
-    plan: &Plan,
-    scratch: &Scratch,
-    needs_retention: bool,
-    measure: impl FnOnce(Servers, Option<LocalBroker<'_>>) -> Result<Report>,
-) -> Result<Report> {
-    let mut options = Options::new(scratch.join(BROKER_DIR), plan.cores.broker.clone());
-    options.needs_retention = needs_retention;
-    let broker = Embedded::start(options)?;
-    let local = LocalBroker {
-        scratch,
-        embedded: &broker,
-    };
-    let report = measure(Servers::Native(broker.servers()), Some(local));
-    let figures = broker.figures();
-    // Stop the broker before its directory is removed, even if the run failed.
-    let stopped = broker.stop();
-    let mut report = report?;
-    stopped?;
+fn measure_embedded(plan: &Plan, scratch: &Scratch) -> Result<Report> {
+    let (mut report, figures) = with_embedded(embedded_options(plan, scratch), |broker| {
+        let report = measure(
+            plan,
+            Servers::Native(broker.servers()),
+            Some(scratch),
+            Some(broker),
+        )?;
+        Ok((report, broker.figures()))
+    })?;
     match figures {
         Ok(figures) => report.broker = Some(figures),
         Err(error) => tracing::warn!("the report lacks the broker's own figures: {error:#}"),
     }
     Ok(report)
+}
+
+fn create_scratch(plan: &Plan) -> Result<Scratch> {
+    let scratch = Scratch::create(&plan.data_dir)?;
+    interrupt::remove_at_exit(scratch.path());
+    Ok(scratch)
+}
+
+fn embedded_options(plan: &Plan, scratch: &Scratch) -> Options {
+    let mut options = Options::new(scratch.join(BROKER_DIR), plan.cores.broker.clone());
+    options.needs_retention = plan.needs_retention();
+    options
+}
+
+/// Stops the broker even if `work` fails, so that its directory can be removed.
+fn with_embedded<T>(options: Options, work: impl FnOnce(&Embedded) -> Result<T>) -> Result<T> {
+    let broker = Embedded::start(options)?;
+    let done = work(&broker);
+    let stopped = broker.stop();
+    done.and_then(|it| stopped.and(Ok(it)))
 }

@@ -10,7 +10,7 @@ use anyhow::{Context, Error, Result, bail, ensure};
 use corelog_bench_load::servers::{Against, Servers, own_kafka_port};
 use corelog_bench_load::workload::clients;
 use corelog_bench_load::workload::session::Session;
-use corelog_embedded::{Embedded, Options};
+use corelog_embedded::Embedded;
 use corelog_testbed::cores::{self, CoreChoice};
 use corelog_testbed::interrupt;
 use corelog_testbed::machine::Machine;
@@ -18,10 +18,9 @@ use corelog_testbed::scratch::Scratch;
 use corelog_testbed::shards::ShardCounts;
 
 use super::suite::Suite;
-use super::{BROKER_DIR, openmessaging, shard_counts};
+use super::{create_scratch, embedded_options, measure, shard_counts, with_embedded};
 use crate::args::Args;
 use crate::plan::Plan;
-use crate::plan::openmessaging::OpenMessagingPlan;
 use crate::results::Report;
 use crate::results::outcome::{Outcome, Status};
 use crate::results::rounds::Rounds;
@@ -61,19 +60,14 @@ pub(crate) fn run(args: &Args) -> Result<Rounds> {
         return run_in_turn(&targets, rates, None);
     }
     let plan = Plan::new(args, &cores::available())?;
-    let scratch = Scratch::create(&plan.data_dir)?;
-    interrupt::remove_at_exit(scratch.path());
-    let mut options = Options::new(scratch.join(BROKER_DIR), plan.cores.broker.clone());
+    let scratch = create_scratch(&plan)?;
+    let mut options = embedded_options(&plan, &scratch);
     options.serves_kafka = args.against == Some(Against::OwnKafkaPort) || shares_kafka_client(args);
-    options.needs_retention = plan.needs_retention() || args.openmessaging_file().is_some();
-    let broker = Embedded::start(options)?;
-    let targets = targets_with_embedded(args, &plan, &broker);
-    let measured = targets.and_then(|it| run_in_turn(&it, rates, Some(&scratch)));
-    // Stop the broker before its directory is removed, even if the run failed.
-    let stopped = broker.stop();
-    let measured = measured?;
-    stopped?;
-    Ok(measured)
+    options.needs_retention |= args.openmessaging_file().is_some();
+    with_embedded(options, |broker| {
+        let targets = targets_with_embedded(args, &plan, broker)?;
+        run_in_turn(&targets, rates, Some(&scratch))
+    })
 }
 
 /// The arguments of a single run, and the `--rate` of each round.
@@ -161,22 +155,27 @@ impl Target {
         }
     }
 
-    /// Fails if this target does not respond, or does not support the measurements.
-    fn check(&self, rate: Option<u64>) -> Result<ShardCounts> {
+    fn plan(&self, rate: Option<u64>, shards: ShardCounts) -> Result<Plan> {
         let args = &Args {
             rate,
             ..self.args.clone()
         };
-        let (cores, servers) = (cores::available(), self.servers.clone());
-        let Some(path) = args.openmessaging_file() else {
-            let plan = Plan::new(args, &cores)?;
+        Ok(Plan::of_run(args, &cores::available())?.for_shards(args, shards))
+    }
+
+    /// Fails if this target does not respond, or does not support the measurements.
+    fn check(&self, rate: Option<u64>) -> Result<ShardCounts> {
+        let (plan, servers) = (
+            self.plan(rate, ShardCounts::default())?,
+            self.servers.clone(),
+        );
+        if plan.openmessaging.is_some() {
+            let session = Session::new(plan.session_options(), servers);
+            clients::run_one(&plan.cores, || session.existing_topic())?;
+        } else {
             Suite::new(&plan, servers, None).check()?;
-            return shard_counts(&plan, &self.servers);
-        };
-        let plan = OpenMessagingPlan::new(args, path, &cores)?.base;
-        let session = Session::new(plan.session_options(), servers);
-        clients::run_one(&plan.cores, || session.existing_topic())?;
-        Ok(ShardCounts::default())
+        }
+        shard_counts(&plan, &self.servers)
     }
 
     fn measure(
@@ -188,18 +187,9 @@ impl Target {
         if let Some(scratch) = scratch {
             scratch.settle()?;
         }
-        let args = &Args {
-            rate,
-            ..self.args.clone()
-        };
-        let (cores, servers) = (cores::available(), self.servers.clone());
-        let own_scratch = scratch.filter(|_| args.brokers.is_none());
-        if let Some(path) = args.openmessaging_file() {
-            let plan = OpenMessagingPlan::new(args, path, &cores)?;
-            return openmessaging::run(&plan, servers, own_scratch);
-        }
-        let plan = Plan::new(args, &cores)?.for_shards(args, shards);
-        let mut report = Suite::new(&plan, servers, None).run()?;
+        let plan = self.plan(rate, shards)?;
+        let own_scratch = scratch.filter(|_| plan.brokers.is_none());
+        let mut report = measure(&plan, self.servers.clone(), own_scratch, None)?;
         if let Some(scratch) = own_scratch {
             report.machine = Machine::observe(Some(scratch.path()));
         }

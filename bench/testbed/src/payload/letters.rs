@@ -29,7 +29,7 @@ static TABLES: LazyLock<Box<[Table; 2]>> = LazyLock::new(|| {
     }))
 });
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Letters(&'static [Table; 2]);
 
 impl Letters {

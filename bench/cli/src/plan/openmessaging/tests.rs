@@ -34,7 +34,8 @@ fn plan(name: &str, bytes: &[u8], flags: &[&str]) -> Result<Load> {
         flags,
     ];
     let args = Args::try_parse_from(arguments.concat())?.checked()?;
-    Ok(OpenMessagingPlan::new(&args, args.openmessaging_file().unwrap(), &[0, 1])?.load)
+    let file = Plan::of_run(&args, &[0, 1])?.openmessaging.unwrap();
+    Ok(file.load.clone())
 }
 
 #[test]

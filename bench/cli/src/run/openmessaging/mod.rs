@@ -28,6 +28,7 @@ use jiff::Timestamp;
 
 use super::observation::{self, Observation};
 use super::setup::warn_once;
+use crate::plan::Plan;
 use crate::plan::openmessaging::OpenMessagingPlan;
 use crate::results::Report;
 use crate::results::openmessaging::{Results, Traffic};
@@ -43,6 +44,7 @@ const BACKLOG_OF_EMBEDDED: f64 = 0.6;
 
 /// What all parts of a run share.
 struct Run<'a> {
+    base: &'a Plan,
     plan: &'a OpenMessagingPlan,
     session: Session,
     /// The start of the names of its topics and groups.
@@ -52,6 +54,7 @@ struct Run<'a> {
 }
 
 pub(super) fn run(
+    base: &Plan,
     plan: &OpenMessagingPlan,
     servers: Servers,
     scratch: Option<&Scratch>,
@@ -65,7 +68,7 @@ pub(super) fn run(
              {now:.0}"
         );
     }
-    let mut session = Session::new(plan.base.session_options(), servers);
+    let mut session = Session::new(base.session_options(), servers);
     // A producer's timer is one more file.
     let clients = (load.producers() * 3 / 2 + load.consumers()).div_ceil(plan.share.of);
     session.ensure_open_files(
@@ -79,15 +82,14 @@ pub(super) fn run(
         session.set_retention(Some(retained as usize / load.partitions()));
     }
     let mut notes = session.notes_on_settings();
-    if plan.base.compression != Compression::None && plan.payloads.repeat_within(plan.batch_size.0)
-    {
+    if base.compression != Compression::None && plan.payloads.repeat_within(plan.batch_size.0) {
         let note = "The file's payloads repeat within a full batch, so they compress better than distinct records would.";
         notes.push(note.to_owned());
     }
     warn_once(&notes);
     interrupt::extend_grace(CLEANING_UP);
-    let observation = Observation::begin(&plan.base);
-    let run = Run::new(plan, session)?;
+    let observation = Observation::begin(base);
+    let run = Run::new(base, plan, session)?;
     let runtime = clients::runtime()?;
     let results = runtime
         .block_on(run.prepare())
@@ -95,7 +97,7 @@ pub(super) fn run(
         .and_then(|it| run.measure(&runtime, it));
     runtime.block_on(run.clean_up());
     let report = Report {
-        settings: observation::settings(&plan.base),
+        settings: observation::settings(base),
         notes,
         ..Report::default()
     };
@@ -104,16 +106,16 @@ pub(super) fn run(
 }
 
 impl<'a> Run<'a> {
-    fn new(plan: &'a OpenMessagingPlan, session: Session) -> Result<Self> {
+    fn new(base: &'a Plan, plan: &'a OpenMessagingPlan, session: Session) -> Result<Self> {
         let id = match plan.start {
             // Shares that differ in a setting do not find each other.
             Some(start) => {
                 let clients = (
-                    plan.base.acks,
-                    plan.base.compression,
+                    base.acks,
+                    base.compression,
                     plan.batch_size,
                     plan.linger_ms,
-                    &plan.base.client_settings,
+                    &base.client_settings,
                 );
                 let load = serde_json::to_string(&plan.load)?;
                 let settings =
@@ -128,8 +130,9 @@ impl<'a> Run<'a> {
         };
         let clients = plan.share.clients(plan.load.producers()).count()
             + plan.share.clients(plan.load.consumers()).count();
-        let threads = plan.base.cores.client_threads().min(clients).max(1);
+        let threads = base.cores.client_threads().min(clients).max(1);
         Ok(Self {
+            base,
             plan,
             session,
             topics: (0..plan.load.topics)
@@ -232,7 +235,7 @@ impl<'a> Run<'a> {
             );
             return Ok(());
         };
-        let usable = if self.plan.base.brokers.is_some() {
+        let usable = if self.base.brokers.is_some() {
             free
         } else {
             free * BACKLOG_OF_EMBEDDED

@@ -68,7 +68,7 @@ impl Shares {
     pub(super) async fn connect(run: &Run<'_>) -> Result<Self> {
         let (share, topic) = (run.plan.share, run.status_topic());
         // The user's settings are for the load alone.
-        let mut options = run.plan.base.session_options();
+        let mut options = run.base.session_options();
         options.settings = ClientSettings::default();
         let session = Session::new(options, run.session.servers().clone());
         let mut receiver = session.receiver().await?;

@@ -39,7 +39,6 @@ use corelog_testbed::scratch::Scratch;
 
 use crate::plan::{GroupPlan, KneePlan, Part, Plan};
 use crate::results::{Recording, Report, RowName, Settings};
-use crate::run::LocalBroker;
 use crate::run::observation::{self, Observation};
 use crate::run::setup::warn_once;
 use slice::Slice;
@@ -70,14 +69,18 @@ pub(crate) struct Suite<'a> {
 }
 
 impl<'a> Suite<'a> {
-    pub(crate) fn new(plan: &'a Plan, servers: Servers, local: Option<LocalBroker<'a>>) -> Self {
-        let scratch = local.map(|it| it.scratch);
+    pub(crate) fn new(
+        plan: &'a Plan,
+        servers: Servers,
+        local: Option<(&'a Scratch, &'a Embedded)>,
+    ) -> Self {
+        let (scratch, embedded) = local.unzip();
         Self {
             plan,
             session: Session::new(plan.session_options(), servers),
             progress: Progress::start(planned(plan)),
             scratch,
-            embedded: local.map(|it| it.embedded),
+            embedded,
             disk: scratch.and_then(|scratch| DiskFlushes::beneath(scratch.path())),
             existing: None,
             zero_filled: Vec::new(),

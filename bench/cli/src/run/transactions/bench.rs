@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use corelog_bench_load::servers::Servers;
 use corelog_bench_load::transactions::{PARTITIONS, Side, Slice, Work, mb_per_s};
 use corelog_bench_load::workload::clients;
-use corelog_client::{Admin, ClientConfig, NewTopic};
-use corelog_testbed::replication::Replication;
+use corelog_bench_load::workload::session::{Session, Topic};
+use corelog_client::ClientConfig;
 use corelog_testbed::scratch::Scratch;
 use corelog_testbed::security::client_config;
-use corelog_testbed::{leftovers, topics};
 use tokio::runtime::Runtime;
 
 use super::Plan;
@@ -19,31 +19,28 @@ pub(super) struct Bench<'a> {
     plan: &'a Plan,
     scratch: Option<&'a Scratch>,
     config: ClientConfig,
-    admin: Admin,
+    pub(super) session: Session,
     runtime: Runtime,
-    /// The prefix of this run's topic names and transactional ids.
+    /// The prefix of this run's transactional ids.
     name: String,
-    topics_made: u32,
     /// The current topic and its acknowledged record count.
-    topic: Option<(String, u64)>,
-    pub(super) replication: Option<Replication>,
+    topic: Option<(Topic, u64)>,
 }
 
 impl<'a> Bench<'a> {
-    pub(super) fn new(plan: &'a Plan, servers: &str, scratch: Option<&'a Scratch>) -> Result<Self> {
-        let config = client_config(servers);
-        let runtime = clients::runtime()?;
-        let admin = runtime.block_on(Admin::new(&config));
+    pub(super) fn new(
+        plan: &'a Plan,
+        servers: Servers,
+        scratch: Option<&'a Scratch>,
+    ) -> Result<Self> {
         Ok(Self {
             plan,
             scratch,
-            config,
-            admin: admin.context("cannot reach the brokers")?,
-            runtime,
+            config: client_config(servers.list()),
+            session: Session::new(plan.base.session_options(), servers),
+            runtime: clients::runtime()?,
             name: format!("corelog-bench-{:08x}", rand::random::<u32>()),
-            topics_made: 0,
             topic: None,
-            replication: None,
         })
     }
 
@@ -52,7 +49,11 @@ impl<'a> Bench<'a> {
         if let Work::Reading = work {
             return self.reading(side);
         }
-        let topic = self.replace_topic()?;
+        self.remove_topic()?;
+        let topic = self
+            .session
+            .create_topic(self.plan.durability, PARTITIONS)?;
+        self.settle()?;
         let (figure, acknowledged) = self.clients(&topic, side).write(work, self.plan.slice)?;
         self.topic = Some((topic, acknowledged));
         self.read(Side::With)?;
@@ -80,52 +81,25 @@ impl<'a> Bench<'a> {
         Ok((*written, self.clients(topic, side).read(*written)?))
     }
 
-    fn clients<'s>(&'s self, topic: &'s str, side: Side) -> Slice<'s> {
+    fn clients<'s>(&'s self, topic: &'s Topic, side: Side) -> Slice<'s> {
         Slice {
             runtime: &self.runtime,
             config: &self.config,
             name: &self.name,
-            topic,
+            topic: &topic.name,
             side,
         }
     }
 
-    fn replace_topic(&mut self) -> Result<String> {
-        self.remove_topic()?;
-        self.topics_made += 1;
-        let name = format!("{}-{}", self.name, self.topics_made);
-        let topic = NewTopic {
-            name: name.clone(),
-            partitions: Some(PARTITIONS),
-            replication_factor: self.plan.replication_factor,
-            configs: vec![("durability".to_owned(), self.plan.durability.to_string())],
-        };
-        let created = self.runtime.block_on(topics::create(&self.admin, &topic));
-        created.context("cannot create a topic")?;
-        self.topic = Some((name.clone(), 0));
-        if let Some(brokers) = &self.plan.brokers {
-            leftovers::add(brokers, &name);
-        }
-        if self.replication.is_none() {
-            // If the broker asked does not know this topic yet, the next one is counted.
-            self.replication = self
-                .runtime
-                .block_on(Replication::of_topic(&self.admin, &name))
-                .ok();
-        }
-        self.settle()?;
-        Ok(name)
-    }
-
     pub(super) fn remove_topic(&mut self) -> Result<()> {
-        if let Some((name, _)) = self.topic.take() {
-            let deleted = self.runtime.block_on(topics::delete(&self.admin, &name));
-            deleted.context("cannot delete a topic")?;
-            if let Some(brokers) = &self.plan.brokers {
-                leftovers::remove(brokers, &name);
+        match self.topic.take() {
+            Some((topic, _)) => self.session.delete_topic(&topic),
+            // That of a slice which has failed, if any.
+            None => {
+                self.runtime.block_on(self.session.delete_leftover_topics());
+                Ok(())
             }
         }
-        Ok(())
     }
 
     fn settle(&self) -> Result<()> {

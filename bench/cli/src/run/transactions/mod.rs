@@ -12,13 +12,11 @@
 mod bench;
 mod report;
 
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use corelog_bench_load::servers::Servers;
 use corelog_bench_load::transactions::{Side, Work, client_description};
-use corelog_embedded::{Embedded, Options};
 use corelog_protocol::Durability;
 use corelog_testbed::cores::{CoreLayout, pin_this_thread};
 use corelog_testbed::interrupt;
@@ -26,7 +24,9 @@ use corelog_testbed::machine::{CpuTimes, Machine, others_before_load};
 use corelog_testbed::progress::Progress;
 use corelog_testbed::scratch::Scratch;
 
+use super::{create_scratch, embedded_options, observation, with_embedded};
 use crate::args::Args;
+use crate::plan;
 use bench::Bench;
 use report::{Aim, Report, Row};
 
@@ -80,14 +80,12 @@ const REST: Duration = Duration::from_millis(1);
 /// The command line, checked.
 #[derive(Debug)]
 pub(crate) struct Plan {
-    brokers: Option<String>,
-    replication_factor: Option<i16>,
     durability: Durability,
     duration: Duration,
     rounds: u32,
     slice: Duration,
-    cores: CoreLayout,
-    data_dir: PathBuf,
+    /// The brokers, the cores and the replication factor.
+    base: plan::Plan,
 }
 
 impl Plan {
@@ -112,41 +110,38 @@ impl Plan {
         let of_one_side = duration.mul_f64(MEASURED_SHARE) / (2 * ROWS.len() as u32);
         let rounds = (of_one_side.div_duration_f64(SLICE) as u32).clamp(1, ROUNDS);
         let (broker, clients) = (args.cores.as_ref(), args.client_cores.as_ref());
+        let cores = CoreLayout::choose(available_cores, broker, clients)?;
+        // The short report's plan would ask for retention.
+        let full = Args {
+            full: true,
+            ..args.clone()
+        };
         Ok(Self {
-            brokers: args.brokers.as_ref().map(|it| it.list().to_owned()),
-            replication_factor: args.replication_factor,
             durability: args.durability.unwrap_or(Durability::Sync),
             duration,
             rounds,
             slice: of_one_side / rounds,
-            cores: CoreLayout::choose(available_cores, broker, clients)?,
-            data_dir: args.data_dir.clone(),
+            base: plan::Plan::on(&full, cores)?,
         })
     }
 }
 
 pub(crate) fn run(plan: &Plan) -> Result<Report> {
-    if let Some(brokers) = &plan.brokers {
-        return measure(plan, brokers, None);
+    if let Some(brokers) = &plan.base.brokers {
+        return measure(plan, brokers.clone(), None);
     }
-    let scratch = Scratch::create(&plan.data_dir)?;
-    interrupt::remove_at_exit(scratch.path());
-    let options = Options::new(scratch.join("broker"), plan.cores.broker.clone());
-    let broker = Embedded::start(options)?;
-    let report = measure(plan, &broker.servers(), Some(&scratch));
-    // Stop the broker before its directory is removed, even if the run failed.
-    let stopped = broker.stop();
-    let report = report?;
-    stopped?;
-    Ok(report)
+    let scratch = create_scratch(&plan.base)?;
+    with_embedded(embedded_options(&plan.base, &scratch), |broker| {
+        measure(plan, Servers::Native(broker.servers()), Some(&scratch))
+    })
 }
 
 /// All clients run on this thread.
-fn measure(plan: &Plan, servers: &str, scratch: Option<&Scratch>) -> Result<Report> {
+fn measure(plan: &Plan, servers: Servers, scratch: Option<&Scratch>) -> Result<Report> {
     let machine = Machine::observe(scratch.map(Scratch::path));
-    let others_before = plan.brokers.is_some().then(others_before_load);
+    let others_before = plan.base.brokers.is_some().then(others_before_load);
     let progress = Progress::start(plan.duration);
-    pin_this_thread(plan.cores.client_core(0));
+    pin_this_thread(plan.base.cores.client_core(0));
     let (began, cpu) = (Instant::now(), CpuTimes::now());
     let mut bench = Bench::new(plan, servers, scratch)?;
     let mut rows = Vec::new();
@@ -161,17 +156,14 @@ fn measure(plan: &Plan, servers: &str, scratch: Option<&Scratch>) -> Result<Repo
     Ok(Report {
         version: corelog_embedded::version(),
         machine,
-        layout: match &plan.brokers {
-            Some(brokers) => format!("brokers {brokers}"),
-            None => plan.cores.to_string(),
-        },
+        layout: observation::settings(&plan.base).layout,
         clients: vec![client_description()],
-        replication: bench.replication,
+        replication: bench.session.replication(),
         durability: plan.durability.to_string(),
         slice_s: plan.slice.as_secs_f64(),
         rows,
         steal: now.steal_since(&cpu),
-        others: plan.brokers.is_none().then(|| now.others_since(&cpu)),
+        others: plan.base.brokers.is_none().then(|| now.others_since(&cpu)),
         others_before,
         elapsed_s: began.elapsed().as_secs_f64(),
     })
