@@ -24,7 +24,7 @@ use corelog_testbed::shards::ShardCounts;
 
 use crate::args::Args;
 
-pub(crate) use corelog_bench_load::workload::end_to_end::Until;
+pub(crate) use corelog_bench_load::workload::exchange::Until;
 pub(crate) use corelog_bench_load::{IN_FLIGHT, SLICE_BYTES};
 pub(crate) use group::GroupPlan;
 use openmessaging::OpenMessagingPlan;

@@ -3,7 +3,6 @@
 
 pub mod clients;
 pub mod consume;
-pub mod end_to_end;
 pub mod exchange;
 pub mod group;
 pub mod many_clients;

@@ -12,6 +12,7 @@ use corelog_testbed::payload::{Epoch, Payloads, Stamp};
 use super::clients;
 use super::session::{Session, Topic};
 use super::start_barrier::{BarrierGuard, StartBarrier};
+use super::tracker::Sent;
 use crate::client::{Pauses, Record, Sender, Times};
 
 /// Records between checks of the clock and at the deliveries.
@@ -118,6 +119,16 @@ pub struct Produced {
     pub latencies: Latencies,
     /// The longest time without an acknowledgement, up to the last one.
     pub longest_pause: Duration,
+}
+
+impl Sent {
+    pub fn of<'a>(produced: impl IntoIterator<Item = &'a Produced>) -> Self {
+        let mut sent = Self::default();
+        for it in produced {
+            sent.extend(Self::of_one(it.sent, it.acknowledged));
+        }
+        sent
+    }
 }
 
 /// Sends records until the load is done, then waits for every acknowledgement.

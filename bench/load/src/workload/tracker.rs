@@ -3,7 +3,7 @@
 use std::fmt;
 use std::ops::Range;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use corelog_testbed::payload::Stamp;
 use corelog_testbed::quantity::Thousands;
 use foldhash::HashMap;
@@ -13,6 +13,38 @@ use crate::Verdict;
 /// Upper bound on a producer's sequence in one slice, so that a corrupt stamp cannot cause a huge
 /// allocation.
 pub const MOST_RECORDS: u64 = 1 << 30;
+
+/// What the producers of one sample have sent.
+#[derive(Default)]
+pub struct Sent {
+    by_producer: Vec<u64>,
+    acknowledged: u64,
+}
+
+impl Sent {
+    pub fn of_one(records: u64, acknowledged: u64) -> Self {
+        Self {
+            by_producer: vec![records],
+            acknowledged,
+        }
+    }
+
+    /// Adds the producers with the next numbers.
+    pub fn extend(&mut self, others: Self) {
+        self.by_producer.extend(others.by_producer);
+        self.acknowledged += others.acknowledged;
+    }
+
+    pub fn records(&self) -> u64 {
+        self.by_producer.iter().sum()
+    }
+
+    /// Fails, in the name of `what`, unless all records were acknowledged and `read`.
+    pub fn verdict(&self, read: &RecordTracker, what: &str) -> Result<Verdict> {
+        let verdict = read.account(&self.by_producer, self.acknowledged);
+        verdict.with_context(|| what.to_owned())
+    }
+}
 
 /// What one consumer has seen.
 #[derive(Default)]
@@ -138,7 +170,7 @@ impl RecordTracker {
     ///
     /// # Errors
     /// Records are missing, corrupt or reordered, which invalidates the measurement.
-    pub fn account(&self, sent: &[u64], acknowledged: u64) -> Result<Verdict> {
+    fn account(&self, sent: &[u64], acknowledged: u64) -> Result<Verdict> {
         let verdict = self.verdict(sent, acknowledged);
         if verdict.is_good() {
             return Ok(verdict);
@@ -181,7 +213,7 @@ impl RecordTracker {
     }
 
     /// Compares with `sent`, the record count of each producer.
-    pub fn verdict(&self, sent: &[u64], acknowledged: u64) -> Verdict {
+    fn verdict(&self, sent: &[u64], acknowledged: u64) -> Verdict {
         let mut read_back = 0;
         for (producer, &records) in (0u32..).zip(sent) {
             let seen = self.seen_of(producer);

@@ -10,12 +10,11 @@ use anyhow::Result;
 use corelog_bench_load::workload::consume::OffsetRange;
 use corelog_bench_load::workload::group::{GroupClients, Outcome};
 use corelog_bench_load::workload::session::Topic;
-use corelog_bench_load::workload::tracker::RecordTracker;
+use corelog_bench_load::workload::tracker::{RecordTracker, Sent};
 use corelog_testbed::interrupt;
 use corelog_testbed::payload::Payloads;
 
 use super::Suite;
-use super::read_back::Sent;
 use super::slice::Slice;
 use crate::plan::{GroupPlan, Part};
 use crate::results::{
@@ -155,7 +154,7 @@ impl Suite<'_> {
         for outcome in &outcomes {
             match outcome {
                 Outcome::Sent(theirs) => {
-                    sent.add(theirs.records, theirs.acknowledged);
+                    sent.extend(Sent::of_one(theirs.records, theirs.acknowledged));
                     records_per_s += theirs.records as f64 / theirs.elapsed.as_secs_f64().max(1e-9);
                 }
                 Outcome::Read(seen) => tracker.merge(seen),

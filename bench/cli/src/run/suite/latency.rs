@@ -5,17 +5,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use corelog_bench_load::workload::consume::OffsetRange;
-use corelog_bench_load::workload::exchange::{Exchange, Outcome, SendWindow};
+use corelog_bench_load::workload::exchange::{Exchange, SendWindow};
 use corelog_bench_load::workload::session::Topic;
 use corelog_bench_load::workload::steady::SteadyRecorder;
-use corelog_bench_load::workload::tracker::RecordTracker;
 use corelog_protocol::Durability;
 use corelog_testbed::cpu_time::CpuTime;
 use corelog_testbed::interrupt;
 use corelog_testbed::latency::Latencies;
 
 use super::Suite;
-use super::read_back::Sent;
 use super::slice::Slice;
 use crate::results::{Activity, Latency, LatencyCeiling, RateCeiling, RowName, Until};
 
@@ -151,28 +149,10 @@ impl Suite<'_> {
             until: self.plan.until,
             steady,
         };
-        let ((outcomes, lag), observed) = self.watched_from_start(self.plan.producers, |line| {
+        let (exchanged, observed) = self.watched_from_start(self.plan.producers, |line| {
             exchange.run(&self.session, line, &self.progress)
         })?;
-        let mut caught_up = Vec::new();
-        let mut latencies = Latencies::new();
-        let mut tracker = RecordTracker::default();
-        let (mut sent, mut due) = (Sent::default(), 0);
-        for outcome in outcomes {
-            match outcome {
-                Outcome::Sent(theirs, until_acknowledged) => {
-                    // Empty unless latency is measured to the acknowledgement.
-                    latencies.merge(&until_acknowledged);
-                    sent.add(theirs.records, theirs.acknowledged);
-                    due += theirs.due;
-                }
-                Outcome::Received(theirs, seen) => {
-                    latencies.merge(&theirs);
-                    tracker.merge(&seen);
-                }
-                Outcome::CaughtUp(consumed) => caught_up.push(consumed),
-            }
-        }
+        let (sent, mut tracker) = (exchanged.sent, exchanged.tracker);
         if self.plan.until == Until::Acknowledged && !interrupt::requested() {
             let written = self.session.written_since(&ends, sent.records())?;
             tracker = self.read_all(&written)?.1;
@@ -183,11 +163,11 @@ impl Suite<'_> {
         let linger = Duration::from_millis(self.plan.linger_ms.unwrap_or(0).into());
         Ok(Some(LatencyResult {
             records: sent.records(),
-            due,
-            lag: lag.saturating_sub(linger),
-            latencies,
+            due: exchanged.due,
+            lag: exchanged.lag.saturating_sub(linger),
+            latencies: exchanged.latencies,
             broker_cpu: observed.broker_cpu,
-            caught_up: Slice::of_consumers(&caught_up, observed),
+            caught_up: Slice::of_consumers(exchanged.caught_up.as_slice(), observed),
         }))
     }
 

@@ -6,12 +6,12 @@ use anyhow::{Context, Result};
 use corelog_bench_load::ceilings::{Transfer, echo};
 use corelog_bench_load::workload::many_clients;
 use corelog_bench_load::workload::session::Topic;
+use corelog_bench_load::workload::tracker::Sent;
 use corelog_protocol::Durability;
 use corelog_testbed::interrupt;
 use corelog_testbed::latency::Latencies;
 
 use super::Suite;
-use super::read_back::Sent;
 use super::slice::{Slice, span};
 use crate::plan::workload::{Kind, Workload};
 use crate::results::{Activity, Latency, LatencyCeiling, RateCeiling};
@@ -103,7 +103,10 @@ impl Suite<'_> {
         })?;
         let (mut sent, mut latencies) = (Sent::default(), Latencies::new());
         for result in &results {
-            result.sent.iter().for_each(|it| sent.add(*it, *it));
+            result
+                .sent
+                .iter()
+                .for_each(|it| sent.extend(Sent::of_one(*it, *it)));
             latencies.merge(&result.latencies);
         }
         let stretches = self.session.written_since(&before, sent.records())?;

@@ -1,50 +1,16 @@
 //! Reads the records of every measurement back, which checks for lost records and measures
 //! consuming from disk.
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use corelog_bench_load::workload::consume::{self, Consumed, OffsetRange};
-use corelog_bench_load::workload::produce::Produced;
-use corelog_bench_load::workload::tracker::RecordTracker;
+use corelog_bench_load::workload::tracker::{RecordTracker, Sent};
 use corelog_testbed::interrupt;
 use corelog_testbed::payload::Payloads;
 
 use super::Suite;
 use super::slice::{Slice, middle_of};
 use crate::plan::Part;
-use crate::results::{Activity, RateCeiling, Verdict};
-
-/// What the producers of one sample have sent.
-#[derive(Default)]
-pub(super) struct Sent {
-    by_producer: Vec<u64>,
-    acknowledged: u64,
-}
-
-impl Sent {
-    pub(super) fn of<'a>(produced: impl IntoIterator<Item = &'a Produced>) -> Self {
-        let mut sent = Self::default();
-        produced
-            .into_iter()
-            .for_each(|it| sent.add(it.sent, it.acknowledged));
-        sent
-    }
-
-    /// Adds the producer with the next number.
-    pub(super) fn add(&mut self, records: u64, acknowledged: u64) {
-        self.by_producer.push(records);
-        self.acknowledged += acknowledged;
-    }
-
-    pub(super) fn records(&self) -> u64 {
-        self.by_producer.iter().sum()
-    }
-
-    /// Fails, in the name of `what`, unless all records were acknowledged and `read`.
-    pub(super) fn verdict(&self, read: &RecordTracker, what: &str) -> Result<Verdict> {
-        let verdict = read.account(&self.by_producer, self.acknowledged);
-        verdict.with_context(|| what.to_owned())
-    }
-}
+use crate::results::{Activity, RateCeiling};
 
 impl Suite<'_> {
     /// Adds a sample's verdict to the run's. False after an interrupt, when records may be unread.

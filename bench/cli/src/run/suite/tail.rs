@@ -9,11 +9,11 @@ use std::time::Duration;
 use anyhow::Result;
 use corelog_bench_load::workload::consume::OffsetRange;
 use corelog_bench_load::workload::tail::{self, Readers};
+use corelog_bench_load::workload::tracker::Sent;
 use corelog_protocol::Durability;
 use corelog_testbed::interrupt;
 
 use super::Suite;
-use super::read_back::Sent;
 use super::slice::{Slice, middle_of};
 use crate::results::Activity;
 
@@ -39,8 +39,7 @@ impl Suite<'_> {
         let filled = tail::fill(&self.session, &before)?;
         let stretches = self.session.written_since(&before, filled)?;
         // Check every record once here, since the timed passes only count batches.
-        let mut sent = Sent::default();
-        sent.add(filled, filled);
+        let sent = Sent::of_one(filled, filled);
         self.read_and_account(&sent, &stretches, "consume from the tail")?;
         let mut slices = Vec::new();
         let mut streams = Vec::new();

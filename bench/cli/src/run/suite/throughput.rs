@@ -9,12 +9,12 @@ use corelog_bench_load::workload::consume::OffsetRange;
 use corelog_bench_load::workload::produce::{self, FullLoad, Produced};
 use corelog_bench_load::workload::session::Topic;
 use corelog_bench_load::workload::start_barrier::StartBarrier;
+use corelog_bench_load::workload::tracker::Sent;
 use corelog_protocol::Durability;
 use corelog_testbed::interrupt;
 use corelog_testbed::latency::Latencies;
 
 use super::Suite;
-use super::read_back::Sent;
 use super::slice::{Slice, middle_of, span};
 use crate::plan::{self, OnePartition, Part};
 use crate::results::{Activity, RateCeiling};
