@@ -166,15 +166,6 @@ impl<'a> Record<'a> {
             ..Self::default()
         }
     }
-
-    /// See [`SenderOptions::has_keys`].
-    #[inline]
-    fn with_own_key(mut self, has_keys: bool) -> Self {
-        if has_keys {
-            self.key = Some(&self.value[..KEY]);
-        }
-        self
-    }
 }
 
 /// When a record was due, and when it was given to the client. Both count from the start of a load.
@@ -255,8 +246,11 @@ impl<'a> Sender<'a> {
 
     /// Queues a record, waiting for buffer space. In Corelog's and Kafka's protocols, a timed record
     /// counts as acknowledged when its own response arrives, whatever became of earlier records.
-    pub async fn send(&mut self, topic: &str, record: Record<'_>) -> Result<()> {
-        let (record, acks) = (record.with_own_key(self.has_keys), &mut self.acks);
+    pub async fn send(&mut self, topic: &str, mut record: Record<'_>) -> Result<()> {
+        if self.has_keys {
+            record.key = Some(&record.value[..KEY]);
+        }
+        let acks = &mut self.acks;
         each!(Producer, &mut self.client, it => it.send(topic, record, acks).await)?;
         acks.sent += 1;
         Ok(())
@@ -267,17 +261,19 @@ impl<'a> Sender<'a> {
     pub(crate) async fn send_all<'v>(
         &mut self,
         topic: &str,
-        records: impl Iterator<Item = Record<'v>>,
+        records: impl Iterator<Item = (Option<PartitionIndex>, &'v [u8])>,
         mut first_times: Option<Times>,
     ) -> Result<()> {
         let (has_keys, acks) = (self.has_keys, &mut self.acks);
         if let Producer::Native(client) = &mut self.client {
-            let records = records.map(move |it| it.with_own_key(has_keys));
-            return client.send_all(topic, records, first_times, acks).await;
+            return client
+                .send_all(topic, records, has_keys, first_times, acks)
+                .await;
         }
-        for record in records {
-            let times = first_times.take();
-            self.send(topic, Record { times, ..record }).await?;
+        for (partition, value) in records {
+            let mut record = Record::new(partition, value);
+            record.times = first_times.take();
+            self.send(topic, record).await?;
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ use corelog_client::{
     Admin, ClientConfig, Consumer, ConsumerBatch, Deliveries, GroupConsumer, NewTopic, Offset,
     PartitionIndex, Producer, ProducerRecord, SeekTo, SettledRecords, Timestamp, TopicPartition,
 };
+use corelog_testbed::payload::KEY;
 use corelog_testbed::replication::Replication;
 use corelog_testbed::shards::{BusiestShard, ShardCounts};
 use corelog_testbed::topics;
@@ -61,8 +62,14 @@ impl NativeSender {
         record: Record<'_>,
         acks: &mut AckTracker<'_>,
     ) -> Result<()> {
-        let sent = self.producer.send(to(topic, record, None)).await;
-        let delivery = sent.with_context(|| format!("record {} was refused", acks.sent))?;
+        let sent = self.producer.send(ProducerRecord {
+            partition: record.partition,
+            key: record.key,
+            ..ProducerRecord::to(topic).value(record.value)
+        });
+        let delivery = sent
+            .await
+            .with_context(|| format!("record {} was refused", acks.sent))?;
         match record.times {
             Some(times) => self.timed.push(delivery, times),
             None => self.pending.push(delivery),
@@ -73,7 +80,8 @@ impl NativeSender {
     pub(super) async fn send_all<'v>(
         &mut self,
         topic: &str,
-        records: impl Iterator<Item = Record<'v>>,
+        records: impl Iterator<Item = (Option<PartitionIndex>, &'v [u8])>,
+        has_keys: bool,
         first_times: Option<Times>,
         acks: &mut AckTracker<'_>,
     ) -> Result<()> {
@@ -81,7 +89,13 @@ impl NativeSender {
         if first_times.is_some() {
             self.time = Some(Timestamp::now());
         }
-        let records = Vec::from_iter(records.map(|it| to(topic, it, self.time)));
+        let records = records.map(|(partition, value)| ProducerRecord {
+            partition,
+            key: has_keys.then(|| &value[..KEY]),
+            timestamp: self.time,
+            ..ProducerRecord::to(topic).value(value)
+        });
+        let records: Vec<_> = records.collect();
         let mut left = &records[..];
         loop {
             let taken = self.producer.try_send_all(left, &mut self.pending);
@@ -134,16 +148,6 @@ impl NativeSender {
             0 => Ok(()),
             errors => bail!("{errors} records were not acknowledged"),
         }
-    }
-}
-
-#[inline]
-fn to<'a>(topic: &'a str, record: Record<'a>, timestamp: Option<Timestamp>) -> ProducerRecord<'a> {
-    ProducerRecord {
-        partition: record.partition,
-        key: record.key,
-        timestamp,
-        ..ProducerRecord::to(topic).value(record.value)
     }
 }
 

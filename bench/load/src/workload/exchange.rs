@@ -21,7 +21,7 @@ use super::session::{Session, Topic};
 use super::start_barrier::{BarrierGuard, StartBarrier};
 use super::steady::SteadyRecorder;
 use super::tracker::{RecordTracker, Sent};
-use crate::client::{Record, Sender, Times};
+use crate::client::{Sender, Times};
 
 /// tokio's timers are too coarse for the last part of a wait, so it busy-polls the sockets. That
 /// costs client CPU but adds no delay.
@@ -349,7 +349,7 @@ impl Producer<'_> {
         });
         let is_timed = exchange.until == Until::Acknowledged && run.is_measured(due);
         let times = is_timed.then_some(Times { due, sent: due });
-        let record = iter::once(Record::new(None, value));
+        let record = iter::once((None, value));
         self.sender
             .send_all(&exchange.topic.name, record, times)
             .await

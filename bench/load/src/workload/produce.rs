@@ -171,9 +171,7 @@ async fn produce(
         let values = payloads.stamped_from(load.stamp(sequences.start, due), most as usize);
         unsettled_bytes += values.len() * size;
         measured += values.len() as u64;
-        let records = sequences
-            .zip(values)
-            .map(|(it, value)| Record::new(load.partition(it), value));
+        let records = sequences.map(|it| load.partition(it)).zip(values);
         let times = is_timed.then_some(Times { due, sent: due });
         let handed_over = sender.send_all(load.topic, records, times).await;
         handed_over.with_context(|| format!("producer {}", load.number))?;
