@@ -7,7 +7,7 @@ use corelog_testbed::latency::Micros;
 use corelog_testbed::quantity::Rate;
 use serde::{Deserialize, Serialize};
 
-use super::text;
+use super::sections;
 use crate::results::outcome::Outcome;
 use crate::results::rounds::{differences, durabilities_differ};
 use crate::results::{Activity, Knee, Latency, Report, RowName, Throughput};
@@ -116,7 +116,7 @@ impl Comparison {
         }
         for (number, run) in (1..).zip(&self.runs) {
             writeln!(out, "[{number}] {}: {}", run.name, run.report.command)?;
-            text::write_target(&run.report, out)?;
+            sections::write_target(&run.report, out)?;
         }
         for difference in self.differences() {
             writeln!(out, "{difference}")?;

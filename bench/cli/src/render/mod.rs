@@ -4,6 +4,7 @@ pub(crate) mod compare;
 pub(crate) mod histograms;
 pub(crate) mod openmessaging;
 pub(crate) mod page;
+mod sections;
 pub(crate) mod side_by_side;
 pub(crate) mod text;
 

@@ -5,7 +5,7 @@ use std::fmt::{self, Write};
 use serde::Serialize;
 
 use super::compare::{Comparison, Row, Run};
-use super::text;
+use super::sections;
 use crate::results::outcome::{Outcome, Status, WithOutcome};
 use crate::results::rounds::Rounds;
 use crate::results::{Report, RowName};
@@ -86,11 +86,11 @@ impl SideBySide {
         for warning in Report::warnings(self.runs.runs.iter().map(|run| &run.report)) {
             writeln!(out, "{warning}")?;
         }
-        text::write_head(&first.report, out)?;
+        sections::write_head(&first.report, out)?;
         writeln!(out)?;
         for (letter, run) in ["A", "B"].iter().zip(&self.runs.runs) {
             writeln!(out, "{letter}  {}", run.name)?;
-            text::write_target(&run.report, out)?;
+            sections::write_target(&run.report, out)?;
         }
         for difference in self.runs.differences() {
             writeln!(out, "{difference}")?;

@@ -8,7 +8,7 @@ use super::curves::cell;
 use super::data::Data;
 use super::escape::Escaped;
 use super::{facts, runs, section, whole};
-use crate::render::text::core_sweep::{HEADS, LEGEND, cells};
+use crate::render::sections::core_sweep::{HEADS, LEGEND, cells};
 use crate::results::core_sweep::{CoreSweep, Curve, Point};
 
 /// Room beyond the highest values.

@@ -5,7 +5,7 @@ use corelog_testbed::quantity::Rate;
 
 use super::escape::Escaped;
 use super::words::{Time, beside, counted, is_beyond, latency_kind, times};
-use crate::render::text::short::limit_sentence;
+use crate::render::sections::short::limit_sentence;
 use crate::results::Verdict;
 use crate::results::{Latency, RateCeiling, Report, RowName, Throughput, Until};
 

@@ -172,9 +172,9 @@ mod tests {
     use corelog_testbed::shards::BusiestShard;
 
     use super::super::short::limit_sentence;
-    use super::super::tests::report;
     use super::*;
     use crate::render::page;
+    use crate::render::text::tests::report;
     use crate::results::outcome::Outcome;
     use crate::results::{Activity, Busy, RateCeiling, RowName, Throughput};
 
