@@ -1,16 +1,17 @@
 //! Compares reports side by side, with ratios to the first.
 
-use std::fmt::{self, Write};
-
 use anyhow::{Result, bail, ensure};
 use corelog_testbed::latency::Micros;
 use corelog_testbed::quantity::Rate;
 use serde::{Deserialize, Serialize};
 
-use super::sections;
+use super::distinct;
+use super::document::Document;
+use super::sections::add_target;
+use super::table::{TableBuilder, or_dash, width_of};
 use crate::results::outcome::Outcome;
 use crate::results::rounds::{differences, durabilities_differ};
-use crate::results::{Activity, Knee, Latency, Report, RowName, Throughput};
+use crate::results::{Activity, Report, RowName};
 
 /// A report and what to call it.
 #[derive(Debug, Serialize, Deserialize)]
@@ -29,10 +30,13 @@ pub(crate) struct Comparison {
 /// One row of the table: a result of each run that has it and has not failed.
 pub(super) struct Row {
     pub(super) what: RowName,
+    /// That of a rate, or the name of a percentile.
     pub(super) unit: &'static str,
     pub(super) figures: Vec<Option<f64>>,
-    pub(super) show: fn(f64) -> String,
 }
+
+/// The name, unit and value of one run's result.
+type Figure = (RowName, &'static str, Option<f64>);
 
 impl Comparison {
     /// # Errors
@@ -71,8 +75,12 @@ impl Comparison {
         outcome
     }
 
+    pub(super) fn reports(&self) -> impl Iterator<Item = &Report> {
+        self.runs.iter().map(|it| &it.report)
+    }
+
     pub(super) fn differences(&self) -> Vec<&'static str> {
-        differences(&Vec::from_iter(self.runs.iter().map(|it| &it.report)))
+        differences(&Vec::from_iter(self.reports()))
     }
 
     /// The name under which a report's row is compared.
@@ -104,169 +112,98 @@ impl Comparison {
     }
 
     pub(crate) fn to_text(&self) -> String {
-        let mut out = String::new();
-        self.write_text(&mut out).expect("a String takes all text");
-        out
-    }
+        let mut document = Document::new(self.outcome(Outcome::default()), self.reports());
+        for (number, Run { name, report }) in (1..).zip(&self.runs) {
+            let name = format!("[{number}] {name}: {}", report.command);
+            add_target(&name, report, &mut document.setup);
+        }
+        document.setup.lines(self.differences());
 
-    fn write_text(&self, out: &mut String) -> fmt::Result {
-        write!(out, "{}", self.outcome(Outcome::default()))?;
-        for warning in Report::warnings(self.runs.iter().map(|it| &it.report)) {
-            writeln!(out, "{warning}")?;
+        let rows = self.rows();
+        let width = width_of(rows.iter().map(|it| &it.what)).max(44);
+        let mut table = TableBuilder::new(&rows)
+            .names("", width, |it| &it.what)
+            .gap(0)
+            .left("", 8, |it| it.unit)
+            .gap(0);
+        for run in 0..self.runs.len() {
+            let head = self.title(run, &format!("[{}]", run + 1));
+            table = table.right(&head, 15, |it| shown(it.figures[run], it.unit));
         }
-        for (number, run) in (1..).zip(&self.runs) {
-            writeln!(out, "[{number}] {}: {}", run.name, run.report.command)?;
-            sections::write_target(&run.report, out)?;
+        for run in 1..self.runs.len() {
+            table = table.right(&format!("[{}]/[1]", run + 1), 10, |it| {
+                shown_ratio(ratio(it.figures[run], it.figures[0]))
+            });
         }
-        for difference in self.differences() {
-            writeln!(out, "{difference}")?;
-        }
-        let width = self.name_width().max(44);
-        write!(out, "\n{:<width$}{:<8}", "", "")?;
-        for number in 1..=self.runs.len() {
-            write!(
-                out,
-                "{:>15}",
-                self.title(number - 1, &format!("[{number}]"))
-            )?;
-        }
-        for number in 2..=self.runs.len() {
-            write!(out, "{:>10}", format!("[{number}]/[1]"))?;
-        }
-        writeln!(out)?;
-        for row in self.rows() {
-            write!(out, "{:<width$}{:<8}", row.what, row.unit)?;
-            for figure in &row.figures {
-                write!(out, "{:>15}", figure.map_or("-".into(), row.show))?;
-            }
-            for ratio in row.ratios() {
-                write!(out, "{:>10}", shown_ratio(ratio))?;
-            }
-            writeln!(out)?;
-        }
-        Ok(())
-    }
-
-    /// The longest name of a row, and a space.
-    pub(super) fn name_width(&self) -> usize {
-        let widths = self.rows().into_iter().map(|row| row.what.chars().count());
-        widths.max().unwrap_or(0) + 1
-    }
-
-    pub(super) fn throughput_names(&self) -> Vec<RowName> {
-        self.names(throughput)
-    }
-
-    pub(super) fn latency_names(&self) -> Vec<RowName> {
-        self.names(latency)
+        document.results.blank_line();
+        document.results.table(table);
+        document.to_string()
     }
 
     pub(super) fn rows(&self) -> Vec<Row> {
-        let mut rows = Vec::new();
-        let rate: fn(f64) -> String = |figure| Rate(figure).to_string();
-        for what in self.throughput_names() {
-            rows.push(self.row(&what, "MB/s", rate, throughput, |it| Some(it.mb_per_s)));
-        }
-        let micros: fn(f64) -> String = |us| Micros(us).to_string();
-        for what in self.latency_names() {
-            rows.push(self.row(&what, "p50", micros, latency, |it| Some(it.measured.p50_us)));
-            rows.push(self.row(&what, "p99", micros, latency, |it| Some(it.measured.p99_us)));
-            if matches!(
-                what.label.activity,
-                Activity::Acknowledged | Activity::Consumed
-            ) {
-                rows.push(self.row(&what, "p99.9", micros, latency, |it| {
-                    Some(it.measured.p999_us)
-                }));
-            }
-        }
-        for what in self.names(knees) {
-            let highest = |it: &Knee| it.highest_rate.map(|rate| rate as f64);
-            rows.push(self.row(&what, "rec/s", rate, knees, highest));
-        }
-        rows
+        let kinds: [fn(&Report) -> Vec<Figure>; 3] = [throughputs, latencies, knees];
+        kinds.into_iter().flat_map(|it| self.rows_of(it)).collect()
     }
 
-    /// The names of all runs' results, each once.
-    fn names<T: Figure>(&self, figures: fn(&Report) -> Vec<&T>) -> Vec<RowName> {
-        let mut names: Vec<RowName> = Vec::new();
-        for figure in self.runs.iter().flat_map(|run| figures(&run.report)) {
-            let what = self.key(&figure.what());
-            if !names.contains(&what) {
-                names.push(what);
+    /// A row for each figure that any run has.
+    fn rows_of(&self, figures: fn(&Report) -> Vec<Figure>) -> Vec<Row> {
+        let key = |(what, unit, _): &Figure| (self.key(what), *unit);
+        let keys = distinct(self.reports().flat_map(figures).map(|it| key(&it)));
+        let row = |wanted: (RowName, &'static str)| {
+            let figure = |report: &Report| {
+                let (.., figure) = figures(report).into_iter().find(|it| key(it) == wanted)?;
+                figure.filter(|_| !report.has_failed())
+            };
+            Row {
+                figures: self.reports().map(figure).collect(),
+                what: wanted.0,
+                unit: wanted.1,
             }
-        }
-        names
-    }
-
-    fn row<T: Figure>(
-        &self,
-        what: &RowName,
-        unit: &'static str,
-        show: fn(f64) -> String,
-        figures: fn(&Report) -> Vec<&T>,
-        of: impl Fn(&T) -> Option<f64>,
-    ) -> Row {
-        let figure = |run: &Run| {
-            let mut all = figures(&run.report).into_iter();
-            let row = all.find(|it| self.key(&it.what()) == *what);
-            row.filter(|_| !run.report.has_failed()).and_then(&of)
         };
-        Row {
-            what: what.clone(),
-            unit,
-            figures: self.runs.iter().map(figure).collect(),
-            show,
+        keys.into_iter().map(row).collect()
+    }
+}
+
+fn throughputs(report: &Report) -> Vec<Figure> {
+    let rows = report.all_throughput().into_iter();
+    Vec::from_iter(rows.map(|it| (it.what.clone(), "MB/s", Some(it.mb_per_s))))
+}
+
+fn latencies(report: &Report) -> Vec<Figure> {
+    let mut figures = Vec::new();
+    for row in &report.latency {
+        let mut add = |unit, us| figures.push((row.what.clone(), unit, Some(us)));
+        add("p50", row.measured.p50_us);
+        add("p99", row.measured.p99_us);
+        if let Activity::Acknowledged | Activity::Consumed = row.what.label.activity {
+            add("p99.9", row.measured.p999_us);
         }
     }
+    figures
 }
 
-impl Row {
-    /// Each other run's ratio to the first.
-    fn ratios(&self) -> impl Iterator<Item = Option<f64>> {
-        let first = self.figures[0].filter(|&first| first > 0.0);
-        let others = self.figures[1..].iter();
-        others.map(move |figure| Some(figure.as_ref()? / first?))
+fn knees(report: &Report) -> Vec<Figure> {
+    let knees = report.knees.iter();
+    Vec::from_iter(knees.map(|it| (it.title(), "rec/s", it.highest_rate.map(|it| it as f64))))
+}
+
+pub(super) fn is_percentile(unit: &str) -> bool {
+    unit.starts_with('p')
+}
+
+pub(super) fn shown(figure: Option<f64>, unit: &str) -> String {
+    match is_percentile(unit) {
+        true => or_dash(figure.map(Micros)),
+        false => or_dash(figure.map(Rate)),
     }
 }
 
-fn shown_ratio(ratio: Option<f64>) -> String {
-    ratio.map_or("-".into(), |ratio| format!("{ratio:.2}"))
+pub(super) fn ratio(figure: Option<f64>, base: Option<f64>) -> Option<f64> {
+    Some(figure? / base.filter(|&it| it > 0.0)?)
 }
 
-/// A line of a report.
-trait Figure {
-    fn what(&self) -> RowName;
-}
-
-impl Figure for Throughput {
-    fn what(&self) -> RowName {
-        self.what.clone()
-    }
-}
-
-impl Figure for Latency {
-    fn what(&self) -> RowName {
-        self.what.clone()
-    }
-}
-
-impl Figure for Knee {
-    fn what(&self) -> RowName {
-        self.title()
-    }
-}
-
-fn throughput(report: &Report) -> Vec<&Throughput> {
-    report.all_throughput()
-}
-
-fn latency(report: &Report) -> Vec<&Latency> {
-    report.latency.iter().collect()
-}
-
-fn knees(report: &Report) -> Vec<&Knee> {
-    report.knees.iter().collect()
+pub(super) fn shown_ratio(ratio: Option<f64>) -> String {
+    or_dash(ratio.map(|it| format!("{it:.2}")))
 }
 
 #[cfg(test)]
@@ -275,6 +212,7 @@ mod tests {
 
     use super::super::text::tests::report;
     use super::*;
+    use crate::results::Knee;
 
     fn runs() -> Vec<Run> {
         let mut faster = report();

@@ -1,11 +1,11 @@
 //! Compares two alternately measured targets: their medians, and the ratio with its spread.
 
-use std::fmt::{self, Write};
-
 use serde::Serialize;
 
-use super::compare::{Comparison, Row, Run};
-use super::sections;
+use super::compare::{Comparison, Row, Run, ratio, shown, shown_ratio};
+use super::document::Document;
+use super::sections::{add_machine_and_loads, add_target, came_back};
+use super::table::{TableBuilder, or_blank, width_of};
 use crate::results::outcome::{Outcome, Status, WithOutcome};
 use crate::results::rounds::Rounds;
 use crate::results::{Report, RowName};
@@ -31,8 +31,6 @@ pub(super) struct Pair {
     pub(super) ratio: Option<f64>,
     pub(super) lowest_ratio: Option<f64>,
     pub(super) highest_ratio: Option<f64>,
-    #[serde(skip)]
-    pub(super) show: fn(f64) -> String,
 }
 
 /// The JSON output.
@@ -74,65 +72,39 @@ impl SideBySide {
     }
 
     pub(crate) fn to_text(&self) -> String {
-        let mut out = self.outcome.to_string();
-        self.write_text(&mut out).expect("a String takes all text");
-        out
-    }
+        let runs = &self.runs;
+        let mut document = Document::new(self.outcome.clone(), runs.reports());
+        let setup = &mut document.setup;
+        add_machine_and_loads(&runs.runs[0].report, setup);
+        setup.blank_line();
+        for (letter, Run { name, report }) in ["A", "B"].iter().zip(&runs.runs) {
+            add_target(&format!("{letter}  {name}"), report, setup);
+        }
+        setup.lines(runs.differences());
 
-    fn write_text(&self, out: &mut String) -> fmt::Result {
-        let Some(first) = self.runs.runs.first() else {
-            return Ok(());
-        };
-        for warning in Report::warnings(self.runs.runs.iter().map(|run| &run.report)) {
-            writeln!(out, "{warning}")?;
-        }
-        sections::write_head(&first.report, out)?;
-        writeln!(out)?;
-        for (letter, run) in ["A", "B"].iter().zip(&self.runs.runs) {
-            writeln!(out, "{letter}  {}", run.name)?;
-            sections::write_target(&run.report, out)?;
-        }
-        for difference in self.runs.differences() {
-            writeln!(out, "{difference}")?;
-        }
-        writeln!(out)?;
-        let rounds = match self.runs.runs.len() / 2 {
+        let title = match runs.runs.len() / 2 {
             1 => "One round".to_owned(),
             rounds => format!("Medians of {rounds} rounds, in turn"),
         };
-        let width = self.runs.name_width().max(38);
-        let head = width + 8;
-        writeln!(
-            out,
-            "{rounds:<head$}{:>13}{:>13}{:>8}   lowest to highest",
-            self.runs.title(0, "A"),
-            self.runs.title(1, "B"),
-            "A/B"
-        )?;
-        for pair in self.pairs() {
-            write!(out, "  {:<width$}{:<6}", pair.what, pair.unit)?;
-            for median in pair.medians {
-                write!(out, "{:>13}", median.map_or("-".into(), pair.show))?;
-            }
-            match (pair.ratio, pair.lowest_ratio, pair.highest_ratio) {
-                (Some(ratio), Some(lowest), Some(highest)) => {
-                    writeln!(out, "{ratio:>8.2}   {lowest:.2} to {highest:.2}")?;
-                }
-                _ => writeln!(out, "{:>8}", "-")?,
-            }
+        let pairs = self.pairs();
+        let width = width_of(pairs.iter().map(|it| &it.what)).max(38);
+        let table = TableBuilder::new(&pairs)
+            .names(&title, width, |it| &it.what)
+            .left("", 6, |it| it.unit)
+            .gap(0)
+            .right(&runs.title(0, "A"), 13, |it| shown(it.medians[0], it.unit))
+            .right(&runs.title(1, "B"), 13, |it| shown(it.medians[1], it.unit))
+            .right("A/B", 8, |it| shown_ratio(it.spread().and(it.ratio)))
+            .left("lowest to highest", 0, |it| or_blank(it.spread()));
+        document.results.table(table);
+
+        let sent = runs.reports().map(|it| it.verdict.sent).sum();
+        if self.outcome.status != Status::Failed && sent > 0 {
+            document.notes.line(came_back(sent, 0));
         }
-        writeln!(out)?;
-        let records = self.runs.runs.iter().map(|run| run.report.verdict.sent);
-        let records = corelog_testbed::quantity::Thousands(records.sum());
-        if self.outcome.status != Status::Failed && records.0 > 0 {
-            writeln!(
-                out,
-                "{records} records sent; every one was acknowledged and came back whole."
-            )?;
-        }
-        let steals = self.runs.runs.iter().map(|run| run.report.steal);
-        let steal = steals.fold(0.0, f64::max);
-        writeln!(out, "Steal up to {:.1} %.", steal * 100.0)
+        let steal = runs.reports().map(|it| it.steal).fold(0.0, f64::max) * 100.0;
+        document.notes.line(format!("Steal up to {steal:.1} %."));
+        document.to_string()
     }
 
     pub(crate) fn json(&self) -> Json<'_> {
@@ -152,24 +124,18 @@ impl SideBySide {
         runs.map(|run| &run.report)
     }
 
-    /// The distinct names across all reports.
-    pub(super) fn named(&self, names: fn(&Report) -> Vec<&RowName>) -> Vec<RowName> {
-        let mut all: Vec<RowName> = Vec::new();
-        for name in self.runs.runs.iter().flat_map(|run| names(&run.report)) {
-            let name = self.runs.key(name);
-            if !all.contains(&name) {
-                all.push(name);
-            }
-        }
-        all
-    }
-
     pub(super) fn pairs(&self) -> Vec<Pair> {
         self.runs.rows().into_iter().map(Pair::of).collect()
     }
 }
 
 impl Pair {
+    /// The lowest and the highest ratio of single rounds.
+    pub(super) fn spread(&self) -> Option<String> {
+        let (lowest, highest) = self.ratio.and(self.lowest_ratio).zip(self.highest_ratio)?;
+        Some(format!("{lowest:.2} to {highest:.2}"))
+    }
+
     /// The row's results are those of the first target and of the second, round after round.
     fn of(row: Row) -> Self {
         let of = |side: usize| {
@@ -183,7 +149,6 @@ impl Pair {
                 .collect();
             (!figures.is_empty()).then(|| crate::results::median(figures))
         };
-        let ratio = |a: Option<f64>, b: Option<f64>| Some(a? / b.filter(|&b| b > 0.0)?);
         let ratios = || {
             row.figures
                 .chunks_exact(2)
@@ -197,7 +162,6 @@ impl Pair {
             medians,
             what: row.what,
             unit: row.unit,
-            show: row.show,
         }
     }
 }

@@ -183,6 +183,17 @@ fn runs_at_different_durabilities_are_compared_and_named_with_them() {
 }
 
 #[test]
+fn targets_at_different_durabilities_have_charts_of_their_throughput() {
+    let round = [Durability::Sync, Durability::Written].map(|durability| {
+        let mut report = workload(1, |it| it.durability = Some(durability));
+        report.throughput[0].timeline_mb_per_s.0 = vec![1.0; 5];
+        report
+    });
+    let page = page::of_two(&SideBySide::new(rounds(vec![round.into()])));
+    assert_eq!(page.matches("MB/s over 4 seconds").count(), 2, "{page}");
+}
+
+#[test]
 fn a_sweep_merges_the_rounds_of_a_rate_and_marks_what_was_not_held() {
     let round = |rate, latency_ms| {
         [1, latency_ms]

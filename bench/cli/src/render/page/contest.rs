@@ -3,18 +3,18 @@
 use corelog_collections::DynSort;
 use corelog_protocol::Durability;
 
-use super::bars::bar;
 use super::escape::Escaped;
-use super::words::{self, Caption, times};
-use crate::render::compare::Comparison;
-use crate::results::{Activity, RowName};
+use super::html::bar;
+use super::under;
+use crate::render::compare::{Comparison, Row, is_percentile, shown};
+use crate::render::words::{self, Caption, times};
+use crate::results::{Activity, Report};
 
 /// Ratios below this are treated as noise.
 const ABOUT_THE_SAME: f64 = 1.03;
 
 pub(super) struct BarComparison {
-    title: String,
-    detail: String,
+    caption: Caption,
     entries: Vec<Entry>,
     /// Of a latency, where lower is better.
     percentile: Option<&'static str>,
@@ -24,45 +24,50 @@ pub(super) struct BarComparison {
     pub(super) is_open: bool,
 }
 
-pub(super) struct Entry {
-    pub(super) name: String,
+struct Entry {
+    name: String,
     /// `None` if that run has no such result.
-    pub(super) figure: Option<f64>,
+    figure: Option<f64>,
     /// The formatted value.
-    pub(super) shown: String,
+    shown: String,
     /// In small print: how it compares.
-    pub(super) beside: String,
+    beside: String,
 }
 
 impl BarComparison {
-    /// `what` and `unit` are those of a comparison's row.
+    /// `row` has a figure for each of `names`. `beside` says how the figure with that index compares.
     pub(super) fn new(
         comparison: &Comparison,
-        what: &RowName,
-        unit: &'static str,
-        mut entries: Vec<Entry>,
+        row: &Row,
+        names: &[String],
+        beside: impl Fn(usize) -> String,
     ) -> Self {
-        let percentile = Some(unit).filter(|it| it.starts_with('p'));
-        let Caption { mut title, detail } = match percentile {
-            Some(_) => comparison.latency_caption(what),
-            None => words::throughput(what),
-        };
+        let (what, unit) = (&row.what, row.unit);
+        let percentile = Some(unit).filter(|it| is_percentile(it));
+        let mut caption = words::throughput(what);
         if percentile.is_some() {
-            title += &format!(", {unit}");
-        } else {
-            let unit = if unit == "rec/s" { "records/s" } else { unit };
-            entries
-                .iter_mut()
-                .for_each(|it| it.shown += &format!(" {unit}"));
+            caption = comparison.latency_caption(what);
+            caption.title += &format!(", {unit}");
         }
+        let suffix = match unit {
+            "MB/s" => " MB/s",
+            "rec/s" => " records/s",
+            _ => "",
+        };
+        let entry = |(index, &figure): (usize, _)| Entry {
+            name: names[index].clone(),
+            figure,
+            shown: shown(figure, unit) + suffix,
+            beside: beside(index),
+        };
+        let entries = row.figures.iter().enumerate().map(entry).collect();
         Self {
-            title,
-            detail,
+            caption,
             entries,
             percentile,
             is_main: match what.label.activity {
                 Activity::Acknowledged | Activity::Consumed => {
-                    let is_noisy = comparison.runs.iter().any(|it| it.report.tails_are_void());
+                    let is_noisy = comparison.reports().any(Report::tails_are_void);
                     let reliable = if is_noisy { "p50" } else { "p99" };
                     unit == reliable && comparison.has_fixed_rate()
                 }
@@ -98,16 +103,14 @@ impl BarComparison {
             };
             let (shown, beside) = (Escaped(&entry.shown), Escaped(&entry.beside));
             format!(
-                "<tr{class}><th scope=\"row\">{name}</th><td class=\"bar\">{}</td><td class=\"n\"><b>{shown}</b></td>\
+                "<tr{class}><th scope=\"row\">{name}</th>{}<td class=\"n\"><b>{shown}</b></td>\
                  <td class=\"beside\">{beside}</td></tr>\n",
                 bar(figure / highest.max(f64::MIN_POSITIVE))
             )
         };
         let rows: String = self.entries.iter().map(row).collect();
-        let (title, detail) = (Escaped(&self.title), Escaped(&self.detail));
-        format!(
-            "<h3>{title}<small>{detail}</small></h3>\n<table class=\"rows peers\">\n{rows}</table>\n"
-        )
+        let table = format!("<table class=\"rows peers\">\n{rows}</table>\n");
+        under(&self.caption, &table)
     }
 
     /// The entries that were measured, the best first.
@@ -153,9 +156,12 @@ pub(super) fn headline(contests: &[BarComparison]) -> (String, String) {
         .iter()
         .map(|(it, _)| format!("{} {}", it.name, it.shown));
     let figures = figures.collect::<Vec<_>>().join(", ");
-    let detail = match contest.detail.is_empty() {
+    let detail = match contest.caption.detail.is_empty() {
         true => String::new(),
-        false => format!(" ({})", contest.detail),
+        false => format!(" ({})", contest.caption.detail),
     };
-    (headline, format!("{}{detail}: {figures}.", contest.title))
+    (
+        headline,
+        format!("{}{detail}: {figures}.", contest.caption.title),
+    )
 }

@@ -4,11 +4,9 @@ use corelog_testbed::quantity::Thousands;
 
 use super::axis::linear_ticks;
 use super::chart::{Chart, Dot, Line, colour, legend};
-use super::curves::cell;
 use super::data::Data;
 use super::escape::Escaped;
-use super::{facts, runs, section, whole};
-use crate::render::sections::core_sweep::{HEADS, LEGEND, cells};
+use super::{facts, html, section, top, whole};
 use crate::results::core_sweep::{CoreSweep, Curve, Point};
 
 /// Room beyond the highest values.
@@ -19,9 +17,9 @@ pub(crate) fn page(sweep: &CoreSweep) -> String {
         "Throughput against cores".to_owned(),
         sweep.findings().join(" "),
     );
-    let (heading, top) = runs::top(&sweep.outcome, headline, &[]);
+    let (heading, top) = top(&sweep.outcome, headline, &[]);
     let charts: String = sweep.curves.iter().map(figure).collect();
-    let tables: String = sweep.curves.iter().map(table).collect();
+    let (document, last) = (sweep.document(), sweep.largest_step());
     let parts = [
         facts::warnings(&sweep.steps),
         top,
@@ -31,10 +29,10 @@ pub(crate) fn page(sweep: &CoreSweep) -> String {
              take more.",
             &format!("<div class=\"charts tall\">\n{charts}</div>\n"),
         ),
-        section("Results", LEGEND, &tables),
-        facts::remarks(sweep.steps.iter().map(|it| (it, ""))),
-        facts::setup(sweep.largest_step(), "the last step"),
-        facts::as_text(&sweep.to_text()),
+        html::blocks(&document.results),
+        facts::notes(&document.notes),
+        facts::setup("Setup of the last step", &last.document().setup, last),
+        facts::as_text(&document.to_string()),
     ];
     whole(&sweep.outcome, &heading, &parts, &Data::of(sweep))
 }
@@ -75,20 +73,4 @@ fn figure(curve: &Curve) -> String {
     let legend = legend(["broker", "bare loop"].into_iter().take(chart.lines.len()));
     let title = Escaped(&chart.about);
     format!("<figure><h3>{title}</h3>\n{chart}<figcaption>{legend}</figcaption></figure>\n")
-}
-
-fn table(curve: &Curve) -> String {
-    let heads = HEADS
-        .map(|it| format!("<th class=\"n\">{it}</th>"))
-        .concat();
-    let row = |point: &Point| {
-        let figures = HEADS.iter().zip(cells(point));
-        let cells: String = figures.map(|(head, it)| cell(head, &it)).collect();
-        format!("<tr>{cells}</tr>\n")
-    };
-    let rows: String = curve.points.iter().map(row).collect();
-    format!(
-        "<h3>{}</h3>\n<table class=\"rows\"><thead><tr>{heads}</tr></thead>\n{rows}</table>\n",
-        Escaped(&curve.title())
-    )
 }

@@ -1,59 +1,27 @@
-//! Latency percentile curves and their legend table.
+//! A chart of latency by percentile.
 
-use corelog_testbed::latency::{Distribution, LatencySummary};
+use corelog_testbed::latency::Distribution;
 
 use super::axis::LatencyAxis;
 use super::chart::{Chart, Line, Tick, colour};
-use super::escape::Escaped;
-use super::words::{Time, counted};
+use crate::render::table::Curve;
+
+const ABOUT: &str = "By percentile, from when a record was due unless its row says otherwise. A dashed \
+     line, if any, is the same path without a broker.";
 
 /// The curves end at one record in this many (p99.999).
 const FARTHEST: f64 = 1e5;
 
-pub(super) struct Curve<'a> {
-    pub(super) title: String,
-    pub(super) detail: String,
-    pub(super) measured: LatencySummary,
-    pub(super) distribution: &'a Distribution,
-    pub(super) machine: Option<Machine<'a>>,
+/// Empty without curves, which older reports lack.
+pub(super) fn figure<'a>(curves: impl Iterator<Item = &'a Curve>) -> String {
+    let figure = chart(curves).map(|chart| format!("<p>{ABOUT}</p>\n<figure>{chart}</figure>\n"));
+    figure.unwrap_or_default()
 }
 
-impl Curve<'_> {
-    /// Labels the curve with a run's name, for comparisons.
-    pub(super) fn named(self, run: &str) -> Self {
-        Self {
-            title: run.to_owned(),
-            detail: String::new(),
-            ..self
-        }
-    }
-}
-
-/// The latency ceiling, measured without a broker.
-pub(super) struct Machine<'a> {
-    pub(super) p50_us: f64,
-    /// Empty in older reports.
-    pub(super) distribution: &'a Distribution,
-}
-
-/// With `are_tails_void`, tail latencies are bracketed as unreliable.
-pub(super) fn curves(curves: &[Curve<'_>], are_tails_void: bool) -> String {
-    if curves.is_empty() {
-        return String::new();
-    }
-    let chart = chart(curves).map_or_else(String::new, |chart| chart.to_string());
-    format!(
-        "<figure>{chart}</figure>\n{}",
-        table(curves, are_tails_void)
-    )
-}
-
-/// `None` if there are no curves in these reports.
-fn chart(curves: &[Curve<'_>]) -> Option<Chart> {
+fn chart<'a>(curves: impl Iterator<Item = &'a Curve>) -> Option<Chart> {
     let mut lines = Vec::new();
-    for (number, curve) in curves.iter().enumerate() {
-        let machine = curve.machine.as_ref().map(|it| (it.distribution, true));
-        for (distribution, is_machine) in machine.into_iter().chain([(curve.distribution, false)]) {
+    for (number, curve) in curves.enumerate() {
+        for (distribution, is_machine) in [(&curve.ceiling, true), (&curve.measured, false)] {
             let points = points(distribution);
             if points.len() > 1 {
                 lines.push(Line {
@@ -106,61 +74,4 @@ fn points(distribution: &Distribution) -> Vec<(f64, f64)> {
         .map(|point| (1.0 / (1.0 - point.quantile), point.us.max(0.1)))
         .take_while(|(one_in, _)| *one_in <= FARTHEST)
         .collect()
-}
-
-/// The legend, which also gives the numbers for readers who cannot tell the colours apart.
-fn table(curves: &[Curve<'_>], are_tails_void: bool) -> String {
-    const HEADS: [&str; 4] = ["p50", "p99", "p99.9", "max"];
-    const WITHOUT: &str = "p50 without a broker";
-    let has_machine = curves.iter().any(|it| it.machine.is_some());
-    let heads = HEADS.iter().chain(has_machine.then_some(&WITHOUT));
-    let heads: String = heads
-        .map(|it| format!("<th class=\"n\">{it}</th>"))
-        .collect();
-    let row = |(number, curve): (usize, &Curve<'_>)| {
-        let LatencySummary {
-            count,
-            p50_us,
-            p99_us,
-            p999_us,
-            max_us,
-        } = curve.measured;
-        // A percentile needs at least `fewest` samples.
-        let tail = |us: f64, fewest: u64| match (count >= fewest, are_tails_void) {
-            (false, _) => "–".to_owned(),
-            (true, true) => format!("({})", Time(us)),
-            (true, false) => Time(us).to_string(),
-        };
-        let figures = [
-            Time(p50_us).to_string(),
-            tail(p99_us, 100),
-            tail(p999_us, 1_000),
-            tail(max_us, 1),
-        ];
-        let figures = HEADS.iter().zip(figures);
-        let figures = figures.map(|(head, figure)| cell(head, &figure));
-        let machine = curve.machine.as_ref().map(|machine| {
-            let dashed = match machine.distribution.is_empty() {
-                true => String::new(),
-                false => format!("<span class=\"key dashed {}\"></span>", colour(number)),
-            };
-            cell(WITHOUT, &format!("{dashed}{}", Time(machine.p50_us)))
-        });
-        format!(
-            "<tr><th scope=\"row\"><span class=\"key {}\"></span>{}<small>{}{}{}</small></th>{}</tr>\n",
-            colour(number),
-            Escaped(&curve.title),
-            Escaped(&curve.detail),
-            if curve.detail.is_empty() { "" } else { "; " },
-            counted(count, "record"),
-            figures.chain(machine).collect::<String>()
-        )
-    };
-    let rows: String = curves.iter().enumerate().map(row).collect();
-    format!("<table class=\"rows\"><thead><tr><th></th>{heads}</tr></thead>\n{rows}</table>\n")
-}
-
-/// Each cell carries its heading, because narrow pages hide the header row.
-pub(super) fn cell(head: &str, figure: &str) -> String {
-    format!("<td class=\"n\" data-head=\"{head}\">{figure}</td>")
 }

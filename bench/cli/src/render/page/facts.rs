@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use corelog_testbed::quantity::ByteSize;
 use jiff::Timestamp;
 
 use super::escape::Escaped;
-use super::folded;
-use super::words::counted;
-use crate::render::text::describe;
-use crate::results::{Report, Settings, clients};
+use super::{folded, html};
+use crate::render::document::{Block, Section};
+use crate::render::sections::load;
+use crate::results::Report;
 
 const DURABILITIES: &str = "a setting, which this test does not verify: sync acknowledges after an \
                             fsync, written before it, and memory before any write";
@@ -38,21 +37,10 @@ pub(super) fn warnings<'a>(reports: impl IntoIterator<Item = &'a Report>) -> Str
     Report::warnings(reports).iter().map(paragraph).collect()
 }
 
-/// The reports' caveats, each prefixed with its run's name if there is one.
-pub(super) fn remarks<'a>(reports: impl Iterator<Item = (&'a Report, &'a str)>) -> String {
-    let mut lines: Vec<String> = Vec::new();
-    for (report, name) in reports {
-        let colon = if name.is_empty() { "" } else { ": " };
-        for remark in report.remarks() {
-            let line = format!("<li>{}{colon}{}</li>\n", Escaped(name), Escaped(&remark));
-            if !lines.contains(&line) {
-                lines.push(line);
-            }
-        }
-    }
-    match lines.is_empty() {
+pub(super) fn notes(notes: &Section) -> String {
+    match notes.0.is_empty() {
         true => String::new(),
-        false => format!("\n<h2>Notes</h2>\n<ul>\n{}</ul>\n", lines.concat()),
+        false => format!("\n<h2>Notes</h2>\n{}", html::blocks(notes)),
     }
 }
 
@@ -63,81 +51,31 @@ pub(super) fn as_text(text: &str) -> String {
     )
 }
 
-/// `name` is empty on the page of a single run.
-pub(super) fn setup(report: &Report, name: &str) -> String {
-    let workload = report.openmessaging.as_ref().map(|it| describe(&it.load));
-    setup_with(report, name, workload)
-}
-
-/// `workload` describes a workload file in several lines.
-pub(super) fn setup_with(report: &Report, name: &str, workload: Option<String>) -> String {
-    let mut facts = vec![("Machine", machine(report)), ("Broker", broker(report))];
-    facts.extend(report.replication.map(|it| ("Cluster", it.to_string())));
-    match (workload, report.workloads.as_slice()) {
-        (Some(text), _) => facts.push((
-            "Workload",
-            text.trim_start_matches("Workload: ")
-                .trim_end()
-                .replace("\n ", ";"),
-        )),
-        (None, []) => facts.push(("Workload", load(&report.settings))),
-        (None, all) => facts.extend(all.iter().map(|it| (&*it.name, load(&it.settings)))),
+/// `lines`, and what the text has no room for.
+pub(super) fn setup(heading: &str, lines: &Section, report: &Report) -> String {
+    let mut facts = Vec::new();
+    if report.is_short {
+        let loads = report.workloads.iter();
+        facts.extend(loads.map(|it| ("Load", load(&it.settings, &it.name))));
     }
-    facts.extend(clients::facts(&report.clients));
+    if let Some(bytes) = report.machine.memory_bytes {
+        let gib = bytes as f64 / f64::from(1 << 30);
+        facts.push(("Memory", format!("{gib:.0} GiB")));
+    }
     facts.push(("Durability", DURABILITIES.to_owned()));
-    let fact = |(name, text): &(&str, String)| {
-        format!("<dt>{}</dt><dd>{}</dd>\n", Escaped(name), Escaped(text))
-    };
-    let mut lines: String = facts.iter().map(fact).collect();
+    let fact =
+        |(name, text): &(&str, String)| format!("<dt>{name}</dt><dd>{}</dd>\n", Escaped(text));
+    let mut facts: String = facts.iter().map(fact).collect();
     if !report.command.is_empty() {
         let command = Escaped(&report.command);
-        lines += &format!("<dt>Command</dt><dd><code>{command}</code></dd>\n");
+        facts += &format!("<dt>Command</dt><dd><code>{command}</code></dd>\n");
     }
-    let of = if name.is_empty() { "" } else { " of " };
+    let lines = lines.0.iter().filter_map(Block::sentence);
+    let lines: String = lines
+        .map(|it| format!("<dd>{}</dd>\n", Escaped(it)))
+        .collect();
     format!(
-        "\n<h2>Setup{of}{}</h2>\n<dl>\n{lines}</dl>\n",
-        Escaped(name)
-    )
-}
-
-fn machine(report: &Report) -> String {
-    let machine = &report.machine;
-    let memory = machine.memory_bytes.map(|bytes| {
-        let gib = bytes as f64 / f64::from(1 << 30);
-        format!("{gib:.0} GiB of memory")
-    });
-    let disk = machine.disk.as_ref().map(|disk| format!("disk {disk}"));
-    let parts = [
-        Some(counted(machine.cores as u64, "core")),
-        machine.cpu.clone(),
-        memory,
-        Some(format!("Linux {}", machine.kernel)),
-        disk,
-    ];
-    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
-}
-
-fn broker(report: &Report) -> String {
-    let Settings {
-        brokers, layout, ..
-    } = &report.settings;
-    match brokers.as_str() {
-        "embedded" => format!("Corelog {}, started for this run; {layout}", report.version),
-        brokers => format!("external, at {brokers}"),
-    }
-}
-
-fn load(settings: &Settings) -> String {
-    let compression = match &*settings.compression {
-        "none" => "not compressed".to_owned(),
-        codec => format!("compressed with {codec}"),
-    };
-    format!(
-        "records of {}, {}, {}, {}, acks={}, {compression}",
-        ByteSize(settings.record_bytes),
-        counted(u64::try_from(settings.partitions).unwrap_or(0), "partition"),
-        counted(settings.producers as u64, "producer"),
-        counted(settings.consumers as u64, "consumer"),
-        settings.acks
+        "\n<h2>{}</h2>\n<dl>\n<dt>Run</dt>{lines}{facts}</dl>\n",
+        Escaped(heading)
     )
 }

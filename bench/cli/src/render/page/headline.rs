@@ -1,11 +1,13 @@
 //! The top of the page: the main results.
 
 use corelog_protocol::Durability;
-use corelog_testbed::quantity::Rate;
+use corelog_testbed::latency::Micros;
+use corelog_testbed::quantity::{Rate, Thousands};
 
 use super::escape::Escaped;
-use super::words::{Time, beside, counted, is_beyond, latency_kind, times};
+use super::html;
 use crate::render::sections::short::limit_sentence;
+use crate::render::words::{baseline, counted, latency_kind, percent, times};
 use crate::results::Verdict;
 use crate::results::{Latency, RateCeiling, Report, RowName, Throughput, Until};
 
@@ -16,7 +18,7 @@ pub(super) fn headline(report: &Report) -> String {
             0 => "This run failed".to_owned(),
             lost => format!(
                 "This run failed: {} did not come back",
-                counted(lost, "record")
+                counted(Thousands(lost), "record")
             ),
         };
     }
@@ -39,7 +41,7 @@ pub(super) fn headline(report: &Report) -> String {
             )
         }
         (None, Some(row)) => {
-            let (kind, p50) = (latency_kind(row.until), Time(row.measured.p50_us));
+            let (kind, p50) = (latency_kind(row.until), Micros(row.measured.p50_us));
             format!("{kind}: p50 of {p50}{}", durability(&row.what))
         }
         (None, None) => "Nothing was measured".to_owned(),
@@ -92,14 +94,14 @@ pub(super) fn top(report: &Report) -> String {
 }
 
 fn compared_with(ceiling: &RateCeiling) -> String {
-    let beside = beside(&ceiling.name);
-    let share = match is_beyond(ceiling) {
-        false => format!("{:.0} % of", ceiling.share * 100.0),
+    let beside = baseline(&ceiling.name);
+    let share = match html::is_beyond(ceiling.share) {
+        false => format!("{} of", percent(ceiling.share)),
         true => times(ceiling.share),
     };
     let what = match beside.is_machine {
         true => "what this machine does without a broker".to_owned(),
-        false => format!("what {} reached", beside.long),
+        false => format!("what {} reached", beside.meaning),
     };
     format!("That is {share} {}. ", Escaped(&what))
 }
@@ -107,12 +109,12 @@ fn compared_with(ceiling: &RateCeiling) -> String {
 fn checked(counts: Verdict) -> String {
     let all = format!(
         "All {} were read back intact",
-        counted(counts.sent, "record")
+        counted(Thousands(counts.sent), "record")
     );
     match (counts.sent, counts.duplicated) {
         (0, _) => "No record was checked.".to_owned(),
         (_, 0) => format!("{all}."),
-        (_, twice) => format!("{all}, with {}.", counted(twice, "duplicate")),
+        (_, twice) => format!("{all}, with {}.", counted(Thousands(twice), "duplicate")),
     }
 }
 
@@ -132,9 +134,9 @@ fn tiles(report: &Report) -> String {
     }) = main_latency(report)
     {
         let kind = latency_kind(*until);
-        tiles.push((Time(measured.p50_us).to_string(), format!("{kind}, p50")));
+        tiles.push((Micros(measured.p50_us).to_string(), format!("{kind}, p50")));
         if measured.count >= 100 && !report.tails_are_void() {
-            tiles.push((Time(measured.p99_us).to_string(), format!("{kind}, p99")));
+            tiles.push((Micros(measured.p99_us).to_string(), format!("{kind}, p99")));
         }
     }
     if tiles.len() < 2 {

@@ -4,9 +4,9 @@ use corelog_testbed::latency::LatencySummary;
 
 use super::axis::{LatencyAxis, time_ticks};
 use super::chart::{Chart, Line, colour, legend};
-use super::runs::under;
 use super::time_line::together;
-use super::words::{Caption, latency};
+use super::under;
+use crate::render::words::{Caption, latency};
 use crate::results::Report;
 use crate::results::timeline::Timeline;
 

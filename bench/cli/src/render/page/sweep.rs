@@ -5,13 +5,10 @@ use corelog_testbed::quantity::Rate;
 
 use super::axis::{LatencyAxis, linear_ticks};
 use super::chart::{Chart, Dot, Line, colour, legend};
-use super::curves::cell;
 use super::data::Data;
-use super::escape::Escaped;
-use super::words::{Time, latency_kind};
-use super::{facts, runs, section, whole};
+use super::{facts, html, section, top, whole};
+use crate::render::words::latency_kind;
 use crate::results::Until;
-use crate::results::outcome::Status;
 use crate::results::sweep::{Curve, Point, Sweep};
 
 /// Room to the right of the highest throughput.
@@ -20,13 +17,12 @@ const MARGIN: f64 = 1.05;
 pub(crate) fn page(sweep: &Sweep) -> String {
     let highest = Vec::from_iter(sweep.curves.iter().map(Curve::summary)).join(" ");
     let headline = ("Latency against throughput".to_owned(), highest);
-    let (heading, top) = runs::top(&sweep.outcome, headline, &sweep.differences());
+    let (heading, top) = top(&sweep.outcome, headline, &sweep.differences());
     let charts = [Until::Consumed, Until::Acknowledged].map(|until| {
         figure(sweep, until, "p99", |it| it.p99_us) + &figure(sweep, until, "p50", |it| it.p50_us)
     });
-    let setups = sweep
-        .targets()
-        .map(|(curve, report)| facts::setup_with(report, &curve.title(), Some(sweep.workload())));
+    let document = sweep.document();
+    let first = sweep.targets().next();
     let parts = [
         facts::warnings(sweep.rounds.iter().flatten()),
         top,
@@ -36,9 +32,13 @@ pub(crate) fn page(sweep: &Sweep) -> String {
              point the target rate was not held, so the latency would grow in a longer run.",
             &format!("<div class=\"charts tall\">\n{}</div>\n", charts.concat()),
         ),
-        section("Results", "Rates are in records/s.", &table(sweep)),
-        setups.collect(),
-        facts::as_text(&sweep.to_text()),
+        section(
+            "Results",
+            "Rates are in records/s.",
+            &html::blocks(&document.results),
+        ),
+        String::from_iter(first.map(|(_, it)| facts::setup("Setup", &document.setup, it))),
+        facts::as_text(&document.to_string()),
     ];
     whole(&sweep.outcome, &heading, &parts, &Data::of(sweep))
 }
@@ -85,49 +85,5 @@ fn figure(
     format!(
         "<figure><h3>{}</h3>\n{chart}<figcaption>{legend}</figcaption></figure>\n",
         chart.about
-    )
-}
-
-const HEADS: [&str; 7] = [
-    "target rate",
-    "throughput",
-    "MB/s",
-    "publish p50",
-    "publish p99",
-    "end-to-end p50",
-    "end-to-end p99",
-];
-
-fn table(sweep: &Sweep) -> String {
-    let heads = HEADS
-        .map(|it| format!("<th class=\"n\">{it}</th>"))
-        .concat();
-    let mut rows = String::new();
-    for index in 0..sweep.curves[0].points.len() {
-        for (number, curve) in sweep.curves.iter().enumerate() {
-            rows += &row(colour(number), &curve.title(), &curve.points[index]);
-        }
-    }
-    format!("<table class=\"rows\"><thead><tr><th></th>{heads}</tr></thead>\n{rows}</table>\n")
-}
-
-fn row(colour: &str, title: &str, point: &Point) -> String {
-    let rates =
-        [point.rate as f64, point.records_per_s, point.mb_per_s].map(|it| Rate(it).to_string());
-    let latencies = [point.publish, point.end_to_end].map(|latency| match latency {
-        Some(it) => [it.p50_us, it.p99_us].map(|us| Time(us).to_string()),
-        None => ["–", "–"].map(str::to_owned),
-    });
-    let figures = HEADS
-        .iter()
-        .zip(rates.iter().chain(latencies.as_flattened()));
-    let cells: String = figures.map(|(head, figure)| cell(head, figure)).collect();
-    let status = match point.status {
-        Status::Valid => String::new(),
-        status => format!("<small><b class=\"bad\">{status}</b></small>"),
-    };
-    let title = Escaped(title);
-    format!(
-        "<tr><th scope=\"row\"><span class=\"key {colour}\"></span>{title}{status}</th>{cells}</tr>\n"
     )
 }

@@ -152,10 +152,10 @@ fn more_than_the_machine_does_without_a_broker_is_a_multiple() {
     let mut report = report();
     report.throughput[0].ceiling = Some(RateCeiling::new("bare loop", 441.0, 750.0));
     let page = page(&report);
-    assert!(page.contains("<td class=\"n share\">1.7 × the bare loop</td>"));
+    assert!(page.contains("data-head=\"share\">170 %</td>"));
     assert!(page.contains("That is 1.7 × what this machine does without a broker"));
-    // The folded text has it as a share.
-    assert!(!page.split("<pre>").next().unwrap().contains("170 %"));
+    // The bar is full, and has a mark at the ceiling.
+    assert!(page.contains("<i style=\"width:100%\"></i><u style=\"left:59%\"></u>"));
 }
 
 #[test]
@@ -175,6 +175,8 @@ fn latencies_are_percentiles_and_no_durability_is_promised() {
 fn what_was_not_measured_has_no_section() {
     let mut report = report();
     report.latency.clear();
+    report.ceilings = None;
+    report.throughput[0].cpu_per_gb = None;
     report.throughput[0].acknowledged_after = None;
     report.throughput[0].timeline_mb_per_s.0.clear();
     let page = page(&report);
@@ -183,5 +185,5 @@ fn what_was_not_measured_has_no_section() {
         .skip(1)
         .map(|it| it.split('<').next().unwrap())
         .collect();
-    assert_eq!(headings, ["Throughput", "Setup"]);
+    assert_eq!(headings, ["Throughput", "Notes", "Setup"]);
 }

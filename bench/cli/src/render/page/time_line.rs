@@ -4,9 +4,14 @@ use corelog_testbed::quantity::Rate;
 
 use super::axis::{linear_ticks, time_ticks};
 use super::chart::{Chart, Line, MACHINE, colour};
-use super::dips;
 use super::escape::Escaped;
+use super::{dips, under};
+use crate::render::words::Caption;
 use crate::results::timeline::Timeline;
+use crate::results::{Report, Throughput};
+
+pub(super) const ABOUT: &str =
+    "In MB/s; slices and rounds follow each other. A dashed line, if any, is the ceiling.";
 
 /// Minimum number of steps worth charting.
 const FEWEST_STEPS: usize = 5;
@@ -14,24 +19,29 @@ const FEWEST_STEPS: usize = 5;
 /// Room above the highest point.
 const HEADROOM: f64 = 1.08;
 
-pub(super) struct TimelineSeries<'a> {
-    pub(super) title: String,
-    pub(super) detail: String,
-    pub(super) timeline: &'a Timeline,
-    pub(super) step_s: f64,
+pub(super) struct TimelineSeries {
+    caption: Caption,
+    timeline: Timeline,
+    step_s: f64,
     /// Disk flush time per step, which may explain dips. Empty if unknown.
-    pub(super) flushed_s: &'a Timeline,
+    flushed_s: Timeline,
     /// The baseline, in megabytes per second.
-    pub(super) beside: Option<f64>,
+    beside: Option<f64>,
 }
 
-impl TimelineSeries<'_> {
-    /// Labels the series with a run's name, for comparisons.
-    pub(super) fn named(self, run: &str) -> Self {
+impl TimelineSeries {
+    /// Joins a row's `rounds`, of which `report` has the first. Only a single round is shown with
+    /// its ceiling and its flushes.
+    pub(super) fn new(caption: Caption, report: &Report, rounds: &[&Throughput]) -> Self {
+        let single = rounds.first().filter(|_| rounds.len() == 1);
         Self {
-            title: run.to_owned(),
-            detail: String::new(),
-            ..self
+            caption,
+            timeline: Timeline::join(rounds.iter().map(|it| &it.timeline_mb_per_s)),
+            step_s: report.timeline_step_s,
+            flushed_s: Timeline::join(single.map(|it| &it.timeline_flushed_s)),
+            beside: single
+                .and_then(|it| it.ceiling.as_ref())
+                .map(|it| it.mb_per_s),
         }
     }
 
@@ -43,13 +53,13 @@ impl TimelineSeries<'_> {
 }
 
 /// Small charts beside each other, each with its own scale.
-pub(super) fn charts(courses: &[TimelineSeries<'_>]) -> String {
+pub(super) fn charts(courses: &[TimelineSeries]) -> String {
     let charts = courses.iter().map(|it| chart(it, it.highest()));
     together(charts.collect())
 }
 
 /// The same to one scale, for results that are compared.
-pub(super) fn charts_to_scale(courses: &[TimelineSeries<'_>]) -> String {
+pub(super) fn charts_to_scale(courses: &[TimelineSeries]) -> String {
     let highest = courses
         .iter()
         .map(TimelineSeries::highest)
@@ -65,7 +75,7 @@ pub(super) fn together(charts: String) -> String {
     }
 }
 
-fn chart(course: &TimelineSeries<'_>, highest: f64) -> String {
+fn chart(course: &TimelineSeries, highest: f64) -> String {
     let (rates, step_s) = (&course.timeline.0, course.step_s);
     if rates.len() < FEWEST_STEPS || highest <= 0.0 {
         return String::new();
@@ -85,15 +95,13 @@ fn chart(course: &TimelineSeries<'_>, highest: f64) -> String {
     }));
     let seconds = last * step_s;
     let chart = Chart {
-        about: format!("{}: MB/s over {seconds:.0} seconds", course.title),
+        about: format!("{}: MB/s over {seconds:.0} seconds", course.caption.title),
         lines,
         dots: Vec::new(),
         up: linear_ticks(top, 4, |rate| Rate(rate).to_string()),
         across: time_ticks(seconds),
     };
-    let (title, detail) = (Escaped(&course.title), Escaped(&course.detail));
-    format!(
-        "<figure><h3>{title}<small>{detail}</small></h3>\n{chart}<figcaption>{}</figcaption></figure>\n",
-        Escaped(&dips::describe(course.timeline, course.flushed_s, step_s))
-    )
+    let dips = dips::describe(&course.timeline, &course.flushed_s, step_s);
+    let (chart, dips) = (under(&course.caption, &chart.to_string()), Escaped(&dips));
+    format!("<figure>{chart}<figcaption>{dips}</figcaption></figure>\n")
 }

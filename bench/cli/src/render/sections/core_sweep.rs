@@ -1,27 +1,17 @@
-//! The text of `--sweep-cores`: what limits each load, and its table and bars.
-
-use std::fmt::{self, Write};
+//! The report of `--sweep-cores`: what limits each load, and its table and bars.
 
 use corelog_testbed::quantity::{ByteSize, Thousands};
 
+use super::machine;
 use super::short::cause;
-use super::{counted, percent, write_machine, write_wrapped};
+use crate::render::distinct;
+use crate::render::document::{Document, Section};
+use crate::render::table::{TableBuilder, or_dash};
+use crate::render::words::{counted, percent};
 use crate::results::core_sweep::{CoreSweep, Curve, Point};
 use crate::results::{Limit, Report};
 
-pub(in crate::render) const HEADS: [&str; 9] = [
-    "shards",
-    "MB/s",
-    "for each",
-    "bare loop",
-    "for each",
-    "broker busy",
-    "clients busy",
-    "busiest shard",
-    "limit",
-];
-
-pub(in crate::render) const LEGEND: &str = "The bare loop only receives, checks and writes large batches, on the broker's cores. \"Busy\" is \
+const LEGEND: &str = "The bare loop only receives, checks and writes large batches, on the broker's cores. \"Busy\" is \
      the mean of the cores. The busiest shard is shown with its records over the mean. Records were \
      counted by their offsets, and a sample was read back.";
 
@@ -29,9 +19,7 @@ const BAR_WIDTH: usize = 80;
 
 impl CoreSweep {
     pub(crate) fn to_text(&self) -> String {
-        let mut out = self.outcome.to_string();
-        self.write_text(&mut out).expect("a String takes all text");
-        out
+        self.document().to_string()
     }
 
     /// What the figures mean, and what to do about those that the load test has limited.
@@ -55,13 +43,14 @@ impl CoreSweep {
         findings
     }
 
-    fn write_text(&self, out: &mut String) -> fmt::Result {
+    pub(in crate::render) fn document(&self) -> Document {
+        let mut document = Document::new(self.outcome.clone(), []);
         for line in Report::warnings(&self.steps).iter().chain(&self.findings()) {
-            write_wrapped(line, "", "  ", out)?;
+            document.top.paragraph(line, "  ");
         }
         let largest = self.largest_step();
-        writeln!(out)?;
-        write_machine(largest, out)?;
+        document.setup.blank_line();
+        document.setup.line(machine(largest));
         let settings = largest
             .workloads
             .first()
@@ -74,20 +63,18 @@ impl CoreSweep {
             settings.layout,
             counted(settings.producers, "producer")
         );
-        write_wrapped(&setup, "", "  ", out)?;
+        document.setup.paragraph(setup, "  ");
         for curve in &self.curves {
-            write_curve(curve, out)?;
+            add_table(curve, &mut document.results);
+            add_bars(curve, &mut document.results);
         }
-        writeln!(out, "\n# is the broker, and | the bare loop.")?;
-        write_wrapped(LEGEND, "", "", out)?;
-        let mut remarks: Vec<String> = Vec::new();
-        for remark in self.steps.iter().flat_map(Report::remarks) {
-            if !remarks.contains(&remark) {
-                write_wrapped(&remark, "", "  ", out)?;
-                remarks.push(remark);
-            }
+        let notes = &mut document.notes;
+        notes.drawing("# is the broker, and | the bare loop.");
+        notes.paragraph(LEGEND, "");
+        for remark in distinct(self.steps.iter().flat_map(Report::remarks)) {
+            notes.paragraph(remark, "  ");
         }
-        Ok(())
+        document
     }
 }
 
@@ -110,17 +97,40 @@ fn summary(curve: &Curve) -> Option<String> {
     Some(format!("{sentence}.{}", limit.unwrap_or_default()))
 }
 
-fn write_curve(curve: &Curve, out: &mut String) -> fmt::Result {
-    writeln!(out, "\n{}", curve.title())?;
-    let rows = curve.points.iter().map(cells);
-    for [shards, rate, others @ .., limit] in [HEADS.map(str::to_owned)].into_iter().chain(rows) {
-        write!(out, "{shards:>6}{rate:>9}")?;
-        for (cell, head) in others.iter().zip(&HEADS[2..]) {
-            write!(out, "{cell:>width$}", width = head.len() + 2)?;
-        }
-        writeln!(out, "  {limit}")?;
-    }
-    writeln!(out)?;
+fn add_table(curve: &Curve, results: &mut Section) {
+    let mark = |it: &Point| if it.is_lower_bound { "*" } else { "" };
+    let for_each = |it: &Point, rate: f64| Thousands::of(rate / it.shards as f64);
+    let busiest = |it: &Point| {
+        let busiest = it.busiest_shard?;
+        Some(format!("{}: {:.2}", busiest.shard, busiest.times_mean))
+    };
+    let table = TableBuilder::new(&curve.points)
+        .right("shards", 6, |it| it.shards)
+        .right("MB/s", 9, |it| {
+            format!("{}{}", mark(it), Thousands::of(it.mb_per_s))
+        })
+        .right("for each", 10, |it| for_each(it, it.mb_per_s))
+        .right("bare loop", 11, |it| {
+            or_dash(it.bare_loop_mb_per_s.map(Thousands::of))
+        })
+        .right("for each", 10, |it| {
+            or_dash(it.bare_loop_mb_per_s.map(|rate| for_each(it, rate)))
+        })
+        .right("broker busy", 13, |it| {
+            or_dash(it.busy.map(|it| percent(it.broker)))
+        })
+        .right("clients busy", 14, |it| {
+            or_dash(it.busy.map(|it| percent(it.clients)))
+        })
+        .right("busiest shard", 15, |it| or_dash(busiest(it)))
+        .left("limit", 0, |it| or_dash(it.limit.map(limit_name)))
+        .gap(2);
+    results.heading(curve.title());
+    results.table(table);
+}
+
+fn add_bars(curve: &Curve, results: &mut Section) {
+    results.blank_line();
     let length = |rate: f64| (rate / curve.highest_mb_per_s() * BAR_WIDTH as f64).round() as usize;
     for point in &curve.points {
         let mut bar = format!("{:BAR_WIDTH$}", "#".repeat(length(point.mb_per_s)));
@@ -128,30 +138,8 @@ fn write_curve(curve: &Curve, out: &mut String) -> fmt::Result {
             let end = length(rate).max(1);
             bar.replace_range(end - 1..end, "|");
         }
-        writeln!(out, "{:>6}  {}", point.shards, bar.trim_end())?;
+        results.drawing(format!("{:>6}  {}", point.shards, bar.trim_end()));
     }
-    Ok(())
-}
-
-/// In the order of [`HEADS`].
-pub(in crate::render) fn cells(point: &Point) -> [String; 9] {
-    let whole = |rate: f64| Thousands::of(rate).to_string();
-    let for_each = |rate: f64| whole(rate / point.shards as f64);
-    let mark = if point.is_lower_bound { "*" } else { "" };
-    let cells = [
-        Some(point.shards.to_string()),
-        Some(format!("{mark}{}", whole(point.mb_per_s))),
-        Some(for_each(point.mb_per_s)),
-        point.bare_loop_mb_per_s.map(whole),
-        point.bare_loop_mb_per_s.map(for_each),
-        point.busy.map(|it| percent(it.broker)),
-        point.busy.map(|it| percent(it.clients)),
-        point
-            .busiest_shard
-            .map(|it| format!("{}: {:.2}", it.shard, it.times_mean)),
-        point.limit.map(|it| limit_name(it).to_owned()),
-    ];
-    cells.map(|it| it.unwrap_or_else(|| "-".to_owned()))
 }
 
 fn limit_name(limit: Limit) -> &'static str {

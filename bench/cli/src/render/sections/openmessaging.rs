@@ -1,19 +1,28 @@
 //! The report of a workload file of the OpenMessaging Benchmark.
 
-use std::fmt::{self, Write};
-
 use corelog_testbed::latency::Micros;
-use corelog_testbed::quantity::{ByteSize, Thousands};
+use corelog_testbed::quantity::{ByteSize, Rate, Thousands};
 
-use super::{bracketed, brokers, counted, end_line, write_clients, write_machine, write_remarks};
+use super::{add_clients, add_remarks, brokers, machine};
 use crate::plan::openmessaging::{KeyDistributor, Load};
+use crate::render::document::{Document, Section};
+use crate::render::table::{Curve, TableBuilder, or_blank};
+use crate::render::words::{bracketed, counted};
 use crate::results::openmessaging::{Backlog, Interval, Results};
 use crate::results::timeline::Timeline;
-use crate::results::{Activity, Report, Until, median};
+use crate::results::{Activity, Latency, Report, Until, median};
 
 /// Blocks of a sparkline.
 const SPARKLINE: usize = 40;
-const PERCENTILES: [f64; 5] = [50.0, 95.0, 99.0, 99.9, 99.99];
+const NAME_WIDTH: usize = 26;
+const PERCENTILES: [(&str, f64); 6] = [
+    ("p50", 50.0),
+    ("p95", 95.0),
+    ("p99", 99.0),
+    ("p99.9", 99.9),
+    ("p99.99", 99.99),
+    ("max", 100.0),
+];
 
 /// What a workload asks for, in a few lines.
 pub(crate) fn describe(load: &Load) -> String {
@@ -54,152 +63,130 @@ pub(super) fn describe_at(load: &Load, rate: &str) -> String {
     )
 }
 
-pub(super) fn write(report: &Report, results: &Results, out: &mut String) -> fmt::Result {
-    write_machine(report, out)?;
-    writeln!(out, "{}", brokers(report))?;
-    out.push_str(&describe(&results.load));
-    writeln!(
-        out,
+pub(super) fn add(report: &Report, results: &Results, document: &mut Document) {
+    let setup = &mut document.setup;
+    setup.lines([machine(report), brokers(report)]);
+    setup.lines(describe(&results.load).lines());
+    setup.line(format!(
         "  durability {}, acks={}, compression {}, batches of {}, linger {} ms",
-        results
-            .durability
-            .map(|it| it.to_string())
-            .unwrap_or_default(),
+        or_blank(results.durability),
         report.settings.acks,
         report.settings.compression,
         ByteSize(results.batch_bytes),
         results.linger_ms
-    )?;
-    write_clients(report, "", out)?;
-    write_throughput(report, results, out)?;
-    write_latency(report, results, out)?;
-    write_latency_over_time(report, out)?;
-    writeln!(out)?;
-    write_backlog(results, out)?;
+    ));
+    add_clients(report, setup);
+
+    add_throughput(report, results, &mut document.results);
+    add_latency(report, results, &mut document.results);
+    add_latency_over_time(report, &mut document.results);
+
+    let notes = &mut document.notes;
+    notes.lines(results.backlog.map(backlog));
     if let Some(rate) = results.highest_rate {
-        writeln!(
-            out,
+        notes.line(format!(
             "The highest rate that producers and consumers held for a second: {} records/s.",
             Thousands(rate)
-        )?;
+        ));
     }
-    write_counts(results, out)?;
-    write_remarks(report, out)
+    notes.line(counts(results));
+    add_remarks(report, notes);
 }
 
-fn write_throughput(report: &Report, results: &Results, out: &mut String) -> fmt::Result {
+fn add_throughput(report: &Report, results: &Results, section: &mut Section) {
     let title = format!("Throughput for {:.1} s", results.measured().as_secs_f64());
-    writeln!(out, "\n{title:<28}{:>10}{:>12}", "MB/s", "records/s")?;
-    for row in &report.throughput {
-        write!(
-            out,
-            "  {:<26}{:>10.1}{:>12}   {}",
-            if row.what.label.activity == Activity::Consumed {
-                "consumed"
-            } else {
-                "acknowledged"
-            },
-            row.mb_per_s,
-            Thousands::of(row.records_per_s),
-            row.timeline_mb_per_s.sparkline(SPARKLINE)
-        )?;
-        end_line(out);
-    }
-    Ok(())
+    let table = TableBuilder::new(&report.throughput)
+        .names(&title, NAME_WIDTH, |it| match it.what.label.activity {
+            Activity::Consumed => "consumed",
+            _ => "acknowledged",
+        })
+        .throughput_notes_and_bars(report)
+        .right("MB/s", 10, |it| format!("{:.1}", it.mb_per_s))
+        .notes(|it| or_blank((it.mb_per_s < 1.0).then_some(Rate(it.mb_per_s))))
+        .right("records/s", 12, |it| Thousands::of(it.records_per_s))
+        .left("", 0, |it| it.timeline_mb_per_s.sparkline(SPARKLINE))
+        .text_only();
+    section.table(table);
 }
 
-fn write_latency(report: &Report, results: &Results, out: &mut String) -> fmt::Result {
-    write!(out, "\n{:<28}", "Latency")?;
-    for percentile in PERCENTILES {
-        write!(out, "{:>11}", format!("p{percentile}"))?;
-    }
-    writeln!(out, "{:>11}", "max")?;
+fn add_latency(report: &Report, results: &Results, section: &mut Section) {
     let all = Interval::sum(results.traffic.intervals.iter());
-    for (name, latencies, has_two_clocks) in [
-        ("due to acknowledged", &all.until_acknowledged, false),
-        ("due to consumed", &all.until_consumed, true),
-        ("due to sent", &all.until_sent, false),
-        ("sent to acknowledged", &all.sent_to_acknowledged, false),
-        ("sent to consumed", &all.sent_to_consumed, true),
-    ] {
-        let latencies = latencies.decode();
-        let histogram = latencies.histogram();
-        if histogram.is_empty() {
-            continue;
-        }
-        write!(out, "  {name:<26}")?;
-        for percentile in PERCENTILES.into_iter().chain([100.0]) {
-            let latency = Micros(histogram.value_at_percentile(percentile) as f64 / 1e3);
-            write!(
-                out,
-                "{:>11}",
-                bracketed(latency, percentile > 50.0 && report.tails_are_void())
-            )?;
-        }
-        if let Some(clocks) = results.clocks.filter(|_| has_two_clocks) {
-            write!(out, "   ± {}", Micros(clocks.at_most_us as f64))?;
-        }
-        end_line(out);
+    // Producers and consumers may be on machines whose clocks differ.
+    let clocks = results.clocks.map(|it| Micros(it.at_most_us as f64));
+    let error = or_blank(clocks.map(|it| format!("± {it}")));
+    let rows = [
+        ("due to acknowledged", all.until_acknowledged.decode(), ""),
+        ("due to consumed", all.until_consumed.decode(), &error),
+        ("due to sent", all.until_sent.decode(), ""),
+        (
+            "sent to acknowledged",
+            all.sent_to_acknowledged.decode(),
+            "",
+        ),
+        ("sent to consumed", all.sent_to_consumed.decode(), &error),
+    ];
+    let rows = rows.iter().filter(|(_, it, _)| !it.histogram().is_empty());
+    let mut table = TableBuilder::new(rows)
+        .names("Latency", NAME_WIDTH, |(name, ..)| name)
+        .notes(|(_, it, _)| counted(Thousands(it.histogram().len()), "record"))
+        .curves(|(_, it, _)| Some(Curve::new(it.distribution())));
+    for (head, percentile) in PERCENTILES {
+        table = table.right(head, 11, |(_, it, _)| {
+            let latency = Micros(it.histogram().value_at_percentile(percentile) as f64 / 1e3);
+            bracketed(latency, percentile > 50.0 && report.tails_are_void())
+        });
     }
-    Ok(())
+    section.table(table.left("", 0, |(.., error)| error));
 }
 
-fn write_latency_over_time(report: &Report, out: &mut String) -> fmt::Result {
+fn add_latency_over_time(report: &Report, section: &mut Section) {
     let title = format!("p99 of every {} s", report.timeline_step_s);
-    writeln!(out, "\n{title:<28}{:>11}{:>11}", "median", "worst")?;
-    for row in &report.latency {
+    let row = |row: &Latency| {
         let (steps, _) = report.latency_over_time(row).unwrap_or_default();
         let with_records = steps.iter().filter(|it| it.count > 0);
+        let median = median(with_records.map(|it| it.p99_us).collect());
         let p99s = Timeline(steps.iter().map(|it| it.p99_us).collect());
-        let tail = |us| bracketed(Micros(us), report.tails_are_void());
-        writeln!(
-            out,
-            "  {:<26}{:>11}{:>11}   {}",
-            match row.until {
-                Until::Acknowledged => "due to acknowledged",
-                Until::Consumed => "due to consumed",
-            },
-            tail(median(with_records.map(|it| it.p99_us).collect())),
-            tail(p99s.range().unwrap_or_default().1),
-            p99s.peaks(SPARKLINE).sparkline(SPARKLINE)
-        )?;
-    }
-    Ok(())
-}
-
-fn write_backlog(results: &Results, out: &mut String) -> fmt::Result {
-    let Some(Backlog {
-        built_in_s,
-        drained_in_s,
-    }) = results.backlog
-    else {
-        return Ok(());
+        (row.until, median, p99s)
     };
-    write!(out, "The backlog was built in {built_in_s:.1} s, and ")?;
-    match drained_in_s {
-        Some(seconds) => writeln!(out, "drained in {seconds:.1} s beside the producers."),
-        None => writeln!(out, "not drained."),
-    }
+    let rows = Vec::from_iter(report.latency.iter().map(row));
+    let tail = |us| bracketed(Micros(us), report.tails_are_void());
+    let table = TableBuilder::new(&rows)
+        .names(&title, NAME_WIDTH, |(until, ..)| match until {
+            Until::Acknowledged => "due to acknowledged",
+            Until::Consumed => "due to consumed",
+        })
+        .right("median", 11, |(_, median, _)| tail(*median))
+        .right("worst", 11, |(.., it)| {
+            tail(it.range().unwrap_or_default().1)
+        })
+        .left("", 0, |(.., it)| it.peaks(SPARKLINE).sparkline(SPARKLINE))
+        .text_only();
+    section.table(table);
 }
 
-fn write_counts(results: &Results, out: &mut String) -> fmt::Result {
-    let traffic = &results.traffic;
-    write!(
-        out,
-        "{} records sent and {} acknowledged",
-        Thousands(traffic.sent),
-        Thousands(traffic.acknowledged)
-    )?;
-    if let Some(appended) = results.appended {
-        write!(out, "; the partitions have {}", Thousands(appended))?;
-    }
+fn backlog(backlog: Backlog) -> String {
+    let drained = match backlog.drained_in_s {
+        Some(seconds) => format!("drained in {seconds:.1} s beside the producers"),
+        None => "not drained".to_owned(),
+    };
+    let built_in_s = backlog.built_in_s;
+    format!("The backlog was built in {built_in_s:.1} s, and {drained}.")
+}
+
+fn counts(results: &Results) -> String {
+    let appended = results.appended.map(Thousands);
+    let counts = format!(
+        "{} records sent and {} acknowledged{}",
+        Thousands(results.traffic.sent),
+        Thousands(results.traffic.acknowledged),
+        or_blank(appended.map(|it| format!("; the partitions have {it}")))
+    );
     let intact = results.verdict().filter(|_| results.fault().is_none());
     match intact.map(|it| it.duplicated) {
-        None => writeln!(out, "."),
-        Some(0) => writeln!(out, ", and each subscription read all of them."),
-        Some(twice) => writeln!(
-            out,
-            ". Each subscription read every offset, but {} records came twice, which may hide lost ones.",
+        None => format!("{counts}."),
+        Some(0) => format!("{counts}, and each subscription read all of them."),
+        Some(twice) => format!(
+            "{counts}. Each subscription read every offset, but {} records came twice, which may hide lost ones.",
             Thousands(twice)
         ),
     }

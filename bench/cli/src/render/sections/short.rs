@@ -1,130 +1,94 @@
 //! The short report: the brokers' highest throughput, the latency at half of that throughput, and
 //! the bottleneck. It fits a screen of 45 lines and 100 columns.
 
-use std::fmt::{self, Write};
-
 use corelog_protocol::Durability;
-use corelog_testbed::latency::Micros;
 use corelog_testbed::quantity::{ByteSize, Thousands};
 
-use super::{
-    bracketed, brokers, counted, end_line, percent, write_clients, write_counts, write_machine,
-    write_remarks, write_wrapped,
-};
-use crate::results::{Activity, Limit, Report, RowName, Throughput};
+use super::{add_clients, add_remarks, brokers, counts, machine};
+use crate::render::document::{Document, Section};
+use crate::render::table::{TableBuilder, or_blank};
+use crate::render::words::{counted, percent};
+use crate::results::{Activity, Latency, Limit, Report, RowName, Throughput};
 
 const NAME_WIDTH: usize = 40;
 
-pub(super) fn write(report: &Report, out: &mut String) -> fmt::Result {
-    write_machine(report, out)?;
-    writeln!(out, "{}", brokers(report))?;
+pub(super) fn add(report: &Report, document: &mut Document) {
+    let setup = &mut document.setup;
+    setup.lines([machine(report), brokers(report)]);
     if let Some(settings) = report.workloads.first().map(|it| &it.settings) {
-        writeln!(
-            out,
+        setup.line(format!(
             "Records of {}, {}, {}, acks={}, compression {}",
             ByteSize(settings.record_bytes),
             counted(settings.producers, "producer"),
             counted(settings.consumers, "consumer"),
             settings.acks,
             settings.compression
-        )?;
+        ));
     }
-    write_clients(report, "", out)?;
-    write_throughput(report, out)?;
-    write_latency(report, out)?;
+    add_clients(report, setup);
+
+    let results = &mut document.results;
+    add_throughput(report, results);
+    if !report.latency.is_empty() {
+        add_latency(report, results);
+    }
     if let Some(sentence) = limit_sentence(report) {
-        writeln!(out, "\nWhat is the limit?")?;
-        write_wrapped(&sentence, "  ", "  ", out)?;
+        results.heading("What is the limit?");
+        results.paragraph(format!("  {sentence}"), "  ");
     }
-    writeln!(out)?;
-    if report.verdict.sent > 0 {
-        write_counts(report, out)?;
-    }
-    write_remarks(report, out)?;
-    writeln!(
-        out,
-        "`--full` also measures reading, single records and CPU time; `--help` explains other loads."
-    )
+
+    let notes = &mut document.notes;
+    notes.lines(counts(report).filter(|_| report.verdict.sent > 0));
+    add_remarks(report, notes);
+    notes.line(
+        "`--full` also measures reading, single records and CPU time; `--help` explains other loads.",
+    );
 }
 
-fn write_throughput(report: &Report, out: &mut String) -> fmt::Result {
-    let rows = &report.sustained;
-    let head = NAME_WIDTH + 4;
-    write!(
-        out,
-        "\n{:<head$}{:>7}{:>12}{:>8}",
-        "How much can it take?", "MB/s", "records/s", "ran"
-    )?;
-    if rows.iter().any(|it| it.disk_bytes_per_byte.is_some()) {
-        write!(out, "   disk bytes for a byte")?;
-    }
-    writeln!(out)?;
-    for of_durability in rows.chunk_by(|a, b| a.what.label.durability == b.what.label.durability) {
-        write_durability(&of_durability[0].what, out)?;
-        for row in of_durability {
-            write!(
-                out,
-                "    {:<NAME_WIDTH$}{:>7}{:>12}{:>8}",
-                load(report, &row.what),
-                Thousands::of(row.mb_per_s),
-                Thousands::of(row.records_per_s),
-                seconds(row.measured_s)
-            )?;
-            if let Some(bytes) = row.disk_bytes_per_byte {
-                write!(out, "{bytes:>24.2}")?;
-            }
-            end_line(out);
-        }
-    }
-    Ok(())
+fn add_throughput(report: &Report, results: &mut Section) {
+    let table = TableBuilder::new(&report.sustained)
+        .subheadings(|it| it.what.label.durability.map(explained))
+        .names("How much can it take?", NAME_WIDTH, |it| {
+            load(report, &it.what)
+        })
+        .gap(4)
+        .throughput_notes_and_bars(report)
+        .rate_columns()
+        .right("ran", 8, |it| seconds(it.measured_s))
+        .part(
+            |it| it.disk_bytes_per_byte,
+            |it| it.right("disk bytes for a byte", 24, |it| format!("{it:.2}")),
+        )
+        .page_only(|it| it.part(|it| it.ceiling.as_ref(), |it| it.ceiling_columns("ceiling")));
+    results.table(table);
 }
 
-fn write_latency(report: &Report, out: &mut String) -> fmt::Result {
-    if report.latency.is_empty() {
-        return Ok(());
-    }
-    writeln!(
-        out,
-        "\nHow long does a record take, at half of that?{:>6}{:>12}{:>8}{:>9}{:>10}{:>10}",
-        "MB/s", "records/s", "ran", "p50", "p99", "p99.9"
-    )?;
-    let tail = |us| bracketed(Micros(us), report.tails_are_void());
-    let rows = &report.latency;
-    for of_durability in rows.chunk_by(|a, b| a.what.label.durability == b.what.label.durability) {
-        if let Some(durability) = of_durability[0].what.label.durability {
-            writeln!(out, "  {durability}")?;
-        }
-        for row in of_durability {
-            let rate = row.rate.unwrap_or(0);
-            writeln!(
-                out,
-                "    {:<NAME_WIDTH$}{:>7}{:>12}{:>8}{:>9}{:>10}{:>10}",
-                load(report, &row.what),
-                Thousands::of(rate as f64 * report.settings.record_bytes as f64 / 1e6),
-                Thousands(rate),
-                seconds(row.measured_s),
-                Micros(row.measured.p50_us),
-                tail(row.measured.p99_us),
-                tail(row.measured.p999_us)
-            )?;
-        }
-    }
-    writeln!(
-        out,
-        "  From a record's due time until a consumer has it, with the producer's linger (by default 5 ms)."
-    )
+fn add_latency(report: &Report, results: &mut Section) {
+    let title = "How long does a record take, at half of that?";
+    let rate = |row: &Latency| row.rate.unwrap_or(0);
+    let mb_per_s = |row| rate(row) as f64 * report.settings.record_bytes as f64 / 1e6;
+    let table = TableBuilder::new(&report.latency)
+        .subheadings(|it| it.what.label.durability.map(|it| it.to_string()))
+        .names(title, NAME_WIDTH, |it| load(report, &it.what))
+        .gap(4)
+        .latency_notes_and_curves()
+        .right("MB/s", 7, |it| Thousands::of(mb_per_s(it)))
+        .right("records/s", 12, |it| Thousands(rate(it)))
+        .right("ran", 8, |it| seconds(it.measured_s))
+        .percentiles(&[9, 10, 10], report.tails_are_void(), |it| it.measured);
+    results.table(table);
+    results.line(
+        "  From a record's due time until a consumer has it, with the producer's linger (by default 5 ms).",
+    );
 }
 
-fn write_durability(row: &RowName, out: &mut String) -> fmt::Result {
-    let Some(durability) = row.label.durability else {
-        return Ok(());
-    };
+fn explained(durability: Durability) -> String {
     let meaning = match durability {
         Durability::Sync => "acknowledged after fsync (Corelog's default)",
         Durability::Written => "acknowledged before fsync (as in Kafka by default)",
         Durability::Memory => "acknowledged from memory",
     };
-    writeln!(out, "  {durability}: {meaning}")
+    format!("{durability}: {meaning}")
 }
 
 /// Such as `keyed batches of 16 KiB, 100 partitions`.
@@ -137,10 +101,7 @@ fn load(report: &Report, row: &RowName) -> String {
     let Some(summary) = summary else {
         return row.to_string();
     };
-    let partitions = counted(
-        summary.settings.partitions.unsigned_abs() as usize,
-        "partition",
-    );
+    let partitions = counted(summary.settings.partitions, "partition");
     let name = &summary.name;
     match row.label.activity {
         Activity::Sustained { batch_bytes } => {
@@ -151,9 +112,7 @@ fn load(report: &Report, row: &RowName) -> String {
 }
 
 fn seconds(measured_s: Option<f64>) -> String {
-    measured_s
-        .map(|it| format!("{it:.1} s"))
-        .unwrap_or_default()
+    or_blank(measured_s.map(|it| format!("{it:.1} s")))
 }
 
 /// Names the limits of the rows at the leading durability, and the busiest shard of any row.

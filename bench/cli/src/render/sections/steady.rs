@@ -1,101 +1,97 @@
-//! The text report's tables for loads at a fixed rate.
-
-use std::fmt::{self, Write};
+//! The tables of loads at a fixed rate.
 
 use corelog_testbed::latency::Micros;
 use corelog_testbed::quantity::Thousands;
 
-use super::{bracketed, end_line, width_of};
-use crate::results::Steady;
+use crate::render::document::Section;
+use crate::render::table::{TableBuilder, or_blank, width_of};
+use crate::render::words::bracketed;
 use crate::results::seconds::{LatencyOverTime, SLOW_FACTOR};
 use crate::results::timeline::Timeline;
+use crate::results::{Latency, Report, Steady};
 
 /// Blocks of a sparkline.
 const SPARKLINE: usize = 30;
 
-pub(super) fn write(loads: &[Steady], tails_are_void: bool, out: &mut String) -> fmt::Result {
-    let width = width_of(loads.iter().map(|load| &*load.what));
-    let head = width + 2;
-    let tail = |us: f64| bracketed(Micros(us), tails_are_void);
-    writeln!(
-        out,
-        "\n{:<head$}{:>7}{:>12}{:>11}{:>11}{:>11}{:>11}",
-        "Latency at a steady rate", "MB/s", "records/s", "p50", "p99", "p99.9", "max"
-    )?;
-    for load in loads {
-        for (name, row) in rows(load) {
-            writeln!(
-                out,
-                "  {name:<width$}{:>7}{:>12}{:>11}{:>11}{:>11}{:>11}",
-                Thousands::of(load.mb_per_s),
-                Thousands(load.rate),
-                Micros(row.overall.p50_us),
-                tail(row.overall.p99_us),
-                tail(row.overall.p999_us),
-                tail(row.overall.max_us)
-            )?;
-        }
-    }
-    let slow = format!("above {SLOW_FACTOR} ×");
-    writeln!(
-        out,
-        "\n{:<head$}{:>11}{:>11}{:>8}{slow:>13}{:>15}",
-        "p99 of each second", "median", "worst", "at", "longest pause"
-    )?;
-    for (name, row) in loads.iter().flat_map(rows) {
-        let slow = format!("{} of {}", row.slow_seconds, row.seconds.len());
-        let p99s = Timeline(row.seconds.iter().map(|it| it.p99_us).collect()).peaks(SPARKLINE);
-        write!(
-            out,
-            "  {name:<width$}{:>11}{:>11}{:>6} s{slow:>13}{:>15}   {}",
-            tail(row.median_second_p99_us),
-            tail(row.worst_second_p99_us),
-            row.worst_second,
-            tail(row.longest_pause_us),
-            p99s.sparkline(SPARKLINE)
-        )?;
-        end_line(out);
-    }
-    let known = loads
-        .iter()
-        .filter_map(|load| Some((&load.what, load.process_memory?)));
-    for (index, (name, memory)) in known.enumerate() {
-        if index == 0 {
-            let title = "RSS of broker and clients, MiB";
-            writeln!(out, "\n{title:<head$}{:>11}{:>11}", "start", "end")?;
-        }
-        let (start, end) = (memory.start_bytes >> 20, memory.end_bytes >> 20);
-        writeln!(out, "  {name:<width$}{start:>11}{end:>11}")?;
-    }
-    write_cpu(loads, width, out)
+/// The broker's latency under a load, or the bare loop's.
+#[derive(Clone, Copy)]
+struct Row<'a> {
+    name: &'a str,
+    load: &'a Steady,
+    over_time: &'a LatencyOverTime,
+    /// Only the broker has it.
+    latency: Option<&'a Latency>,
 }
 
-fn write_cpu(loads: &[Steady], width: usize, out: &mut String) -> fmt::Result {
-    let head = width + 2;
+pub(super) fn add(report: &Report, results: &mut Section) {
+    let (loads, tails_are_void) = (&report.steady, report.tails_are_void());
+    let rows = Vec::from_iter(loads.iter().flat_map(|it| rows(report, it)));
+    let width = width_of(loads.iter().map(|it| &it.what));
+    let overall = TableBuilder::new(&rows)
+        .names("Latency at a steady rate", width, |it| it.name)
+        .notes(|it| or_blank(it.latency.map(Latency::words_with_count)))
+        .curves(|it| it.latency.map(Latency::curve))
+        .right("MB/s", 7, |it| Thousands::of(it.load.mb_per_s))
+        .right("records/s", 12, |it| Thousands(it.load.rate))
+        .percentiles(&[11; 4], tails_are_void, |it| it.over_time.overall);
+    results.table(overall);
+
+    let tail = |us| bracketed(Micros(us), tails_are_void);
+    let slow = |it: &LatencyOverTime| format!("{} of {}", it.slow_seconds, it.seconds.len());
+    let by_second = TableBuilder::new(rows.iter().map(|it| (it.name, it.over_time)))
+        .names("p99 of each second", width, |(name, _)| name)
+        .right("median", 11, |(_, it)| tail(it.median_second_p99_us))
+        .right("worst", 11, |(_, it)| tail(it.worst_second_p99_us))
+        .right("at", 8, |(_, it)| format!("{} s", it.worst_second))
+        .right(&format!("above {SLOW_FACTOR} ×"), 13, |(_, it)| slow(it))
+        .right("longest pause", 15, |(_, it)| tail(it.longest_pause_us))
+        .left("", 0, |(_, it)| sparkline(it))
+        .text_only();
+    results.table(by_second);
+
     let known = loads
         .iter()
-        .filter_map(|load| Some((&load.what, load.broker_cpu?)));
-    for (index, (name, cpu)) in known.enumerate() {
-        if index == 0 {
-            writeln!(
-                out,
-                "\n{:<head$}{:>11}{:>11}{:>11}",
-                "Broker's CPU, written and read", "s/GB", "in kernel", "µs/record"
-            )?;
-        }
-        let (kernel, record) = (cpu.per_gb.kernel_s, cpu.per_record_us);
-        let all = cpu.per_gb.user_s + kernel;
-        writeln!(
-            out,
-            "  {name:<width$}{all:>11.2}{kernel:>11.2}{record:>11.1}"
-        )?;
-    }
-    Ok(())
+        .filter_map(|it| Some((&it.what, it.process_memory?)));
+    let memory = TableBuilder::new(known)
+        .names("RSS of broker and clients, MiB", width, |(what, _)| what)
+        .right("start", 11, |(_, it)| it.start_bytes >> 20)
+        .right("end", 11, |(_, it)| it.end_bytes >> 20);
+    results.table(memory);
+
+    let known = loads
+        .iter()
+        .filter_map(|it| Some((&it.what, it.broker_cpu?)));
+    let cpu = TableBuilder::new(known)
+        .names("Broker's CPU, written and read", width, |(what, _)| what)
+        .right("s/GB", 11, |(_, it)| {
+            format!("{:.2}", it.per_gb.user_s + it.per_gb.kernel_s)
+        })
+        .right("in kernel", 11, |(_, it)| {
+            format!("{:.2}", it.per_gb.kernel_s)
+        })
+        .right("µs/record", 11, |(_, it)| {
+            format!("{:.1}", it.per_record_us)
+        });
+    results.table(cpu);
 }
 
-/// The broker's row, and the bare loop's below it.
-fn rows(load: &Steady) -> Vec<(&str, &LatencyOverTime)> {
-    let mut rows = vec![(&*load.what, &load.broker)];
-    rows.extend(load.bare_loop.as_ref().map(|it| ("  bare loop", it)));
-    rows
+fn rows<'a>(report: &'a Report, load: &'a Steady) -> impl Iterator<Item = Row<'a>> {
+    let broker = Row {
+        name: &load.what,
+        load,
+        over_time: &load.broker,
+        latency: report.latency.iter().find(|it| it.what == load.what),
+    };
+    let bare_loop = load.bare_loop.as_ref().map(|over_time| Row {
+        name: "  bare loop",
+        load,
+        over_time,
+        latency: None,
+    });
+    [broker].into_iter().chain(bare_loop)
+}
+
+fn sparkline(latency: &LatencyOverTime) -> String {
+    let p99s = Timeline(latency.seconds.iter().map(|it| it.p99_us).collect());
+    p99s.peaks(SPARKLINE).sparkline(SPARKLINE)
 }

@@ -1,84 +1,82 @@
-//! The text table of `--sweep`: one workload's latency at several rates.
+//! The report of `--sweep`: one workload's latency at several rates.
 
-use std::fmt::{self, Write};
-
-use corelog_testbed::latency::Micros;
+use corelog_testbed::latency::{LatencySummary, Micros};
 use corelog_testbed::quantity::{Rate, Thousands};
 
 use super::openmessaging::describe_at;
-use super::{end_line, write_machine, write_target};
+use super::{add_target, machine};
+use crate::render::document::Document;
+use crate::render::table::{TableBuilder, or_blank, or_dash};
 use crate::results::Report;
 use crate::results::outcome::Status;
-use crate::results::sweep::{Point, Sweep};
+use crate::results::sweep::{Curve, Point, Sweep};
+
+/// A point, with its target and that target's letter.
+type Row<'a> = (char, &'a Curve, &'a Point);
 
 impl Sweep {
     pub(crate) fn to_text(&self) -> String {
-        let mut out = self.outcome.to_string();
-        self.write_text(&mut out).expect("a String takes all text");
-        out
+        self.document().to_string()
     }
 
-    pub(in crate::render) fn workload(&self) -> String {
-        let results = self.targets().find_map(|(_, it)| it.openmessaging.as_ref());
-        results
-            .map(|it| describe_at(&it.load, "several rates"))
-            .unwrap_or_default()
-    }
+    pub(in crate::render) fn document(&self) -> Document {
+        let mut document = Document::new(self.outcome.clone(), []);
+        let Document {
+            top,
+            setup,
+            results,
+            notes,
+            ..
+        } = &mut document;
+        top.lines(self.curves.iter().map(Curve::summary));
+        top.lines(Report::warnings(self.rounds.iter().flatten()));
 
-    fn write_text(&self, out: &mut String) -> fmt::Result {
-        for curve in &self.curves {
-            writeln!(out, "{}", curve.summary())?;
+        setup.lines(self.targets().next().map(|(_, it)| machine(it)));
+        if let Some(results) = self.targets().find_map(|(_, it)| it.openmessaging.as_ref()) {
+            setup.lines(describe_at(&results.load, "several rates").lines());
         }
-        for warning in Report::warnings(self.rounds.iter().flatten()) {
-            writeln!(out, "{warning}")?;
-        }
-        if let Some((_, report)) = self.targets().next() {
-            write_machine(report, out)?;
-        }
-        writeln!(out, "{}", self.workload())?;
+        setup.blank_line();
         for (letter, (curve, report)) in ('A'..).zip(self.targets()) {
-            writeln!(out, "{letter}  {}", curve.target)?;
-            write_target(report, out)?;
+            add_target(&format!("{letter}  {}", curve.target), report, setup);
         }
-        for difference in self.differences() {
-            writeln!(out, "{difference}")?;
-        }
-        writeln!(
-            out,
-            "\n{:>34}{:>30}{:>30}",
-            "throughput", "publish latency", "end-to-end latency"
-        )?;
-        let percentiles = format!("{:>10}{:>10}{:>10}", "p50", "p99", "p99.9");
-        writeln!(
-            out,
-            "target rate{:>15}{:>8}{percentiles}{percentiles}",
-            "records/s", "MB/s"
-        )?;
-        for index in 0..self.curves[0].points.len() {
-            for (letter, curve) in ('A'..).zip(&self.curves) {
-                write_point(letter, &curve.points[index], out)?;
-            }
-        }
-        writeln!(out, "\nLatencies count from when a record was due.")
+        setup.lines(self.differences());
+
+        results.blank_line();
+        results.table(self.table());
+        notes.line("Latencies count from when a record was due.");
+        document
+    }
+
+    fn table(&self) -> TableBuilder<Row<'_>> {
+        let rows = (0..self.curves[0].points.len()).flat_map(|index| {
+            let curves = ('A'..).zip(&self.curves);
+            curves.map(move |(letter, curve)| (letter, curve, &curve.points[index]))
+        });
+        let status = |it: &Point| or_blank(Some(it.status).filter(|it| *it != Status::Valid));
+        TableBuilder::new(rows)
+            .group("throughput", |table| {
+                table
+                    .right("target rate", 11, |(.., it)| Thousands(it.rate))
+                    .left("", 1, |(letter, ..)| letter)
+                    .gap(2)
+                    .notes(|(_, curve, _)| curve.title())
+                    .right("records/s", 12, |(.., it)| Thousands::of(it.records_per_s))
+                    .right("MB/s", 8, |(.., it)| Rate(it.mb_per_s))
+            })
+            .group("publish latency", |it| latency(it, |it| it.publish))
+            .group("end-to-end latency", |it| latency(it, |it| it.end_to_end))
+            .left("", 0, |(.., it)| status(it))
+            .gap(2)
     }
 }
 
-fn write_point(letter: char, point: &Point, out: &mut String) -> fmt::Result {
-    let (rate, reached) = (Thousands(point.rate), Thousands::of(point.records_per_s));
-    write!(
-        out,
-        "{rate:>11}  {letter}{reached:>12}{:>8}",
-        Rate(point.mb_per_s)
-    )?;
-    for latency in [point.publish, point.end_to_end] {
-        match latency.map(|it| [it.p50_us, it.p99_us, it.p999_us].map(Micros)) {
-            Some([p50, p99, p999]) => write!(out, "{p50:>10}{p99:>10}{p999:>10}")?,
-            None => write!(out, "{0:>10}{0:>10}{0:>10}", "-")?,
-        }
-    }
-    if point.status != Status::Valid {
-        write!(out, "  {}", point.status)?;
-    }
-    end_line(out);
-    Ok(())
+fn latency(
+    table: TableBuilder<Row<'_>>,
+    of: fn(&Point) -> Option<LatencySummary>,
+) -> TableBuilder<Row<'_>> {
+    let cell = |point, pick: fn(LatencySummary) -> f64| or_dash(of(point).map(pick).map(Micros));
+    table
+        .right("p50", 10, |(.., it)| cell(it, |it| it.p50_us))
+        .right("p99", 10, |(.., it)| cell(it, |it| it.p99_us))
+        .right("p99.9", 10, |(.., it)| cell(it, |it| it.p999_us))
 }

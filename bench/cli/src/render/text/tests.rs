@@ -286,6 +286,7 @@ fn tails_of_a_disturbed_run_are_in_brackets() {
         "{text}"
     );
     assert!(text.contains("in brackets"), "{text}");
+    assert!(text.contains("900 µs (1.80 ms)"), "{text}");
 }
 
 #[test]
@@ -372,6 +373,17 @@ fn without_ceilings_there_is_no_column_for_them() {
     );
     assert!(!text.contains("What this machine can do"), "{text}");
     assert!(text.lines().all(|line| !line.ends_with(' ')), "{text}");
+}
+
+#[test]
+fn without_ceilings_the_busy_cores_stand_below_their_head() {
+    let mut report = report();
+    report.throughput[0].ceiling = None;
+    let text = report.to_text();
+    let expected = "records/s   busy: broker, clients
+  produce, written, 1 MiB, burst     750     732,421     98 %   70 %
+";
+    assert!(text.contains(expected), "{text}");
 }
 
 #[test]

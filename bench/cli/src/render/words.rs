@@ -1,11 +1,12 @@
 //! Describes the report's rows in the terms of Kafka and the OpenMessaging Benchmark. A row names
 //! its `durability` setting but claims no guarantee, because a load test kills no broker.
 
-use std::fmt;
+use std::fmt::{self, Display};
 
+use corelog_testbed::latency::Micros;
 use corelog_testbed::quantity::{ByteSize, Thousands};
 
-use crate::results::{Activity, Latency, RateCeiling, Report, RowName, Throughput, Until};
+use crate::results::{Activity, Latency, Report, RowName, Throughput, Until};
 
 /// A result in words.
 pub(super) struct Caption {
@@ -49,12 +50,23 @@ impl Caption {
         self
     }
 
+    pub(super) fn of_records(self, count: u64) -> Self {
+        self.and(&counted(Thousands(count), "record"))
+    }
+
     /// Turns the caption of a throughput into that of its acknowledgements.
     pub(super) fn of_acknowledgements(self) -> Self {
         Self {
             title: "Publish latency at full speed".to_owned(),
-            ..self
+            ..self.and("with the wait in the producer's buffer")
         }
+    }
+}
+
+impl Display for Caption {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let colon = if self.detail.is_empty() { "" } else { ": " };
+        write!(out, "{}{colon}{}", self.title, self.detail)
     }
 }
 
@@ -72,14 +84,14 @@ pub(super) fn throughput(what: &RowName) -> Caption {
         Activity::Acknowledged => produced(""),
         Activity::Consumed => consumed("sum of all subscriptions"),
         Activity::Group { members } => {
-            consumed(&format!("a group of {}", counted(members as u64, "member")))
+            consumed(&format!("a group of {}", counted(members, "member")))
         }
         Activity::Beginning => consumed("from the beginning"),
         Activity::Tail => consumed("from the tail"),
         Activity::CatchUp => consumed("catch-up reads beside tailing consumers"),
         Activity::FanOut => consumed("sum of consumers that each read all records"),
         Activity::Knee { p99_bound_us } => {
-            let bound = p99_bound_us.map(|it| format!("p99 within {}", Time(it)));
+            let bound = p99_bound_us.map(|it| format!("p99 within {}", Micros(it)));
             Caption::new("Highest rate", what, &bound.unwrap_or_default())
         }
         Activity::Paced { .. } | Activity::Steady { .. } | Activity::Unknown => {
@@ -89,10 +101,7 @@ pub(super) fn throughput(what: &RowName) -> Caption {
 }
 
 fn in_flight(clients: usize) -> String {
-    format!(
-        "{} with one record in flight",
-        counted(clients as u64, "producer")
-    )
+    format!("{} with one record in flight", counted(clients, "producer"))
 }
 
 impl Throughput {
@@ -144,57 +153,39 @@ pub(super) fn latency(what: &RowName, until: Until) -> Caption {
 }
 
 impl Latency {
-    pub(super) fn words(&self) -> Caption {
-        latency(&self.what, self.until).lasting(self.measured_s)
+    pub(super) fn words_with_count(&self) -> Caption {
+        let words = latency(&self.what, self.until).lasting(self.measured_s);
+        words.of_records(self.measured.count)
     }
 }
 
 /// What a result is compared with.
 pub(super) struct Baseline<'a> {
-    /// The name used after a ratio such as `1.7 ×`.
-    short: &'a str,
-    pub(super) long: &'a str,
+    pub(super) meaning: &'a str,
     /// Whether the baseline is a machine ceiling, measured without a broker.
     pub(super) is_machine: bool,
 }
 
-pub(super) fn beside(name: &str) -> Baseline<'_> {
-    let (short, long, is_machine) = match name {
-        "bare loop" => ("the bare loop", "the same writes without a broker", true),
-        "loopback stream" => (
-            "the bare stream",
-            "a bare stream over the loopback network",
-            true,
-        ),
-        "loopback echo" => ("the bare echo", "an echo over as many connections", true),
-        "direct read, send" => ("the bare read", "a bare read from the disk, sent on", true),
-        "direct sequential read" => ("the bare read", "a bare read from the disk", true),
-        "round trip" => (name, "a bare round trip over the loopback network", true),
-        "round trip + write" => (name, "a bare round trip and a write", true),
-        "round trip + synced write" => (name, "a bare round trip, a write and a flush", true),
-        "one partition" => (name, "the same load on one partition", false),
-        "plain consumer" => ("a plain consumer", "a consumer without a group", false),
-        "plain consumers" => (name, "consumers without a group", false),
-        other => (other, other, false),
+pub(super) fn baseline(name: &str) -> Baseline<'_> {
+    let (meaning, is_machine) = match name {
+        "bare loop" => ("the same writes without a broker", true),
+        "loopback stream" => ("a bare stream over the loopback network", true),
+        "loopback echo" => ("an echo over as many connections", true),
+        "direct read, send" => ("a bare read from the disk, sent on", true),
+        "direct sequential read" => ("a bare read from the disk", true),
+        "one partition" => ("the same load on one partition", false),
+        "plain consumer" => ("a consumer without a group", false),
+        "plain consumers" => ("consumers without a group", false),
+        other => (other, false),
     };
     Baseline {
-        short,
-        long,
+        meaning,
         is_machine,
     }
 }
 
-/// Formats a share as `88 %`, or above 100 % as `1.7 × the bare loop`.
-pub(super) fn share(ceiling: &RateCeiling) -> String {
-    match is_beyond(ceiling) {
-        false => format!("{:.0} %", ceiling.share * 100.0),
-        true => format!("{} {}", times(ceiling.share), beside(&ceiling.name).short),
-    }
-}
-
-/// More than 100 %, as it is rounded.
-pub(super) fn is_beyond(ceiling: &RateCeiling) -> bool {
-    ceiling.share >= 1.005
+pub(super) fn percent(share: f64) -> String {
+    format!("{:.0} %", share * 100.0)
 }
 
 /// `2.3 ×`, with more digits where they matter.
@@ -206,23 +197,16 @@ pub(super) fn times(ratio: f64) -> String {
     }
 }
 
-/// Shows microseconds as people say them, in two digits or three.
-pub(super) struct Time(pub(super) f64);
-
-impl fmt::Display for Time {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            us if us < 9.95 => write!(out, "{us:.1} µs"),
-            us if us < 999.5 => write!(out, "{us:.0} µs"),
-            us if us < 9_950.0 => write!(out, "{:.1} ms", us / 1e3),
-            us if us < 999_500.0 => write!(out, "{:.0} ms", us / 1e3),
-            us => write!(out, "{:.1} s", us / 1e6),
-        }
-    }
+/// `1 record`, `2 records`.
+pub(super) fn counted(count: impl Display, noun: &str) -> String {
+    let plural = if count.to_string() == "1" { "" } else { "s" };
+    format!("{count} {noun}{plural}")
 }
 
-/// `1 record`, `1,234 records`.
-pub(super) fn counted(count: u64, noun: &str) -> String {
-    let plural = if count == 1 { "" } else { "s" };
-    format!("{} {noun}{plural}", Thousands(count))
+/// Brackets an unreliable value.
+pub(super) fn bracketed(figure: impl Display, is_void: bool) -> String {
+    match is_void {
+        true => format!("({figure})"),
+        false => figure.to_string(),
+    }
 }
