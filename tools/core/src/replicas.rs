@@ -11,6 +11,7 @@ use corelog_client::{
 use corelog_collections::DynSort;
 use indicatif::HumanBytes;
 
+use crate::cluster::first_of;
 use crate::output;
 
 /// The topic whose leaders are the coordinators.
@@ -169,16 +170,8 @@ pub fn moves_left<'a>(partitions: impl Iterator<Item = Partition<'a>>) -> Option
 pub fn named<'a>(partitions: impl IntoIterator<Item = Partition<'a>>) -> String {
     let mut partitions = Vec::from_iter(partitions);
     partitions.dyn_sort_by_key(|it| is_internal(it.topic));
-    let mut partitions = partitions.into_iter();
-    let names: Vec<String> = partitions
-        .by_ref()
-        .take(NAMED)
-        .map(|it| it.name())
-        .collect();
-    match partitions.count() {
-        0 => names.join(", "),
-        more => format!("{} and {more} more", names.join(", ")),
-    }
+    let named = partitions.iter().take(NAMED).map(|it| it.name());
+    first_of(partitions.len(), named)
 }
 
 /// The sort key that lists users' topics first.

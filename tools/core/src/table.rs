@@ -43,6 +43,11 @@ impl Table {
     }
 }
 
+/// Formats a missing table value as a dash.
+pub fn dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]

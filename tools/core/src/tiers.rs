@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::output::TextWriter;
 use crate::replicas::records_between;
-use crate::table::Table;
+use crate::table::{Table, dash};
 
 /// The remote offsets are `None` until a leader has recorded them, the others without a leader.
 #[derive(Clone, Copy, Serialize)]
@@ -79,15 +79,11 @@ pub fn write(
     for (partition, it) in partitions {
         table.row([
             partition.to_string(),
-            cell(it.remote_start_offset),
-            cell(it.remote_end_offset),
-            cell(it.local_start_offset),
-            cell(it.upload_lag),
+            dash(it.remote_start_offset),
+            dash(it.remote_end_offset),
+            dash(it.local_start_offset),
+            dash(it.upload_lag),
         ]);
     }
     table.write(out, "  ")
-}
-
-fn cell(number: Option<impl ToString>) -> String {
-    number.map_or_else(|| "-".to_owned(), |it| it.to_string())
 }

@@ -12,7 +12,7 @@ use super::listed;
 use crate::admin::{connect, watched};
 use crate::args::Global;
 use crate::output::TextWriter;
-use crate::table::Table;
+use crate::table::{Table, dash};
 use crate::{confirmation, output};
 
 #[derive(Debug, Args)]
@@ -105,9 +105,8 @@ impl Upgrade {
         for node in &self.nodes {
             table.row([
                 node.id.to_string(),
-                node.version.clone().unwrap_or_else(|| "-".to_owned()),
-                node.highest_feature_level
-                    .map_or_else(|| "-".to_owned(), |it| it.to_string()),
+                dash(node.version.as_ref()),
+                dash(node.highest_feature_level),
                 if node.controller { "controller" } else { "" }.to_owned(),
             ]);
         }

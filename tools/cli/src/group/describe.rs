@@ -20,7 +20,7 @@ use crate::existing;
 use crate::groups::{self, Description, Kind};
 use crate::output::{self, TextWriter};
 use crate::replicas::records_between;
-use crate::table::Table;
+use crate::table::{Table, dash};
 
 /// Maximum number of groups queried concurrently.
 const GROUPS_AT_ONCE: usize = 32;
@@ -380,9 +380,4 @@ impl Described {
         }
         table
     }
-}
-
-/// Formats a missing table value as a dash.
-pub(crate) fn dash(value: Option<impl ToString>) -> String {
-    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }

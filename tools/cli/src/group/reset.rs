@@ -13,12 +13,11 @@ use corelog_collections::InsertAll;
 use serde::Serialize;
 
 use super::arguments::{ResetArguments, ResetScope, Target};
-use super::describe::dash;
 use super::offsets::GroupOffsets;
 use crate::args::Format;
 use crate::existing;
 use crate::output;
-use crate::table::Table;
+use crate::table::{Table, dash};
 
 #[derive(Serialize)]
 struct Plan<'a> {

@@ -23,7 +23,7 @@ use super::comparison::{Comparison, is_complete};
 use crate::admin::connect;
 use crate::args::Global;
 use crate::output::{self, TextWriter};
-use crate::table::Table;
+use crate::table::{Table, dash};
 
 /// If a partition is offline, the copier's figure stands in after this time.
 const ENDS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -336,7 +336,7 @@ impl Row {
                 .map(|it| format!("{} ago", time(it / 1000))),
             self.complete_as_of.map(time_of),
         ];
-        cells.map(|it| it.unwrap_or_else(|| "-".to_owned()))
+        cells.map(dash)
     }
 
     fn write_notes(&self, out: &mut TextWriter) -> io::Result<()> {

@@ -16,7 +16,7 @@ use super::waiting::POLL_INTERVAL;
 use crate::admin::connect;
 use crate::args::Global;
 use crate::output::{self, TextWriter};
-use crate::table::Table;
+use crate::table::{Table, dash};
 
 #[derive(Serialize)]
 struct Verified {
@@ -146,11 +146,7 @@ impl Verified {
         let mut table = Table::new(&["TOPIC", "LAG", "COMPLETE AS OF"]);
         for it in &self.topics {
             let lag = it.lag.map_or("unknown".to_owned(), |it| it.to_string());
-            table.row([
-                it.topic.clone(),
-                lag,
-                it.complete_as_of.map_or("-".to_owned(), time_of),
-            ]);
+            table.row([it.topic.clone(), lag, dash(it.complete_as_of.map(time_of))]);
         }
         table.write(out, "")?;
         self.differences.write(out)?;

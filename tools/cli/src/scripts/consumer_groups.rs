@@ -12,12 +12,13 @@ use corelog_client::{Admin, ClientConfig, GroupDescription, GroupState};
 use super::Script;
 use super::session::{API_TIMEOUT, Bootstrap, Session};
 use crate::group::arguments::{ResetScope, ResetTo};
-use crate::group::describe::{dash, progress_of};
+use crate::group::describe::progress_of;
 use crate::group::offsets::GroupOffsets;
 use crate::group::{self, reset};
 use crate::groups::is_unknown;
 use crate::moment::{self, Moment};
 use crate::output;
+use crate::table::dash;
 
 /// List, describe or delete consumer groups, or reset their offsets.
 #[derive(Debug, Parser)]

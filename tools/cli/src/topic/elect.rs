@@ -13,7 +13,7 @@ use serde::Serialize;
 use crate::args::Format;
 use crate::output::TextWriter;
 use crate::replicas::{self, Partition, Progress};
-use crate::table::Table;
+use crate::table::{Table, dash};
 use crate::{confirmation, output};
 
 #[derive(Debug, Args)]
@@ -180,13 +180,11 @@ fn write_losses(candidates: &[Candidate<'_>], out: &mut TextWriter) -> io::Resul
                 ),
                 None => format!("is away, and loses what it has from offset {end} on"),
             };
-            let unknown = || "-".to_owned();
             table.row([
                 partition.name(),
                 broker.to_string(),
-                log.and_then(|it| it.last_epoch)
-                    .map_or_else(unknown, |it| it.to_string()),
-                log.map_or_else(unknown, |it| it.log_end_offset.to_string()),
+                dash(log.and_then(|it| it.last_epoch)),
+                dash(log.map(|it| it.log_end_offset)),
                 fate,
             ]);
         }

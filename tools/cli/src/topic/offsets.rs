@@ -11,7 +11,7 @@ use crate::cluster::AWAY;
 use crate::existing;
 use crate::moment::{Moment, readable};
 use crate::output;
-use crate::table::Table;
+use crate::table::{Table, dash};
 
 #[derive(Serialize)]
 struct Offsets {
@@ -85,7 +85,7 @@ pub(super) async fn run(
                 let time = first.and_then(|it| it.timestamp);
                 let time = time.and_then(|time| readable(Timestamp::new(time)));
                 let cells = [first.map(|it| it.offset.to_string()), time];
-                row.extend(cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned())));
+                row.extend(cells.map(dash));
             }
             table.row(row);
         }

@@ -12,7 +12,7 @@ use crate::args::Format;
 use crate::group::arguments::Scope;
 use crate::moment::readable;
 use crate::output::TextWriter;
-use crate::table::Table;
+use crate::table::{Table, dash};
 use crate::{existing, output};
 
 /// A producer in one partition.
@@ -98,9 +98,6 @@ impl From<&PartitionProducer> for Row {
 }
 
 pub(super) fn write(rows: &[Row], out: &mut TextWriter) -> io::Result<()> {
-    fn cell(value: Option<impl ToString>) -> String {
-        value.map_or_else(|| "-".to_owned(), |value| value.to_string())
-    }
     let mut table = Table::new(&[
         "TOPIC",
         "PARTITION",
@@ -116,9 +113,9 @@ pub(super) fn write(rows: &[Row], out: &mut TextWriter) -> io::Result<()> {
             row.partition.to_string(),
             row.producer_id.to_string(),
             row.producer_epoch.to_string(),
-            cell(row.last_sequence),
-            cell(row.last_active.as_ref()),
-            cell(row.start_offset),
+            dash(row.last_sequence),
+            dash(row.last_active.as_ref()),
+            dash(row.start_offset),
         ]);
     }
     table.write(out, "")

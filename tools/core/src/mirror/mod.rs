@@ -48,9 +48,5 @@ pub fn time_of(millis: Millis) -> String {
 
 /// For example `a, b, c and 7 more`.
 pub fn some_of(names: &[impl AsRef<str>]) -> String {
-    let shown = Vec::from_iter(names.iter().take(3).map(AsRef::as_ref));
-    match names.len() - shown.len() {
-        0 => shown.join(", "),
-        more => format!("{} and {more} more", shown.join(", ")),
-    }
+    crate::cluster::first_of(names.len(), names.iter().take(3).map(AsRef::as_ref))
 }

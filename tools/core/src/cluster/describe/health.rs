@@ -21,7 +21,7 @@ use super::findings::{Finding, is_away};
 use super::{Overview, State, survey};
 use crate::admin::connect;
 use crate::args::Global;
-use crate::cluster::listed;
+use crate::cluster::{first_of, listed};
 use crate::duration::duration;
 use crate::output::TextWriter;
 use crate::replicas::is_internal;
@@ -263,14 +263,11 @@ fn finding(not_served: &[NotServed]) -> Option<Finding> {
     not_served.dyn_sort_by_key(|it| is_internal(&it.topic));
     let error = &not_served.first()?.error;
     let named = not_served.iter().take(NAMED);
-    let named = listed(named.map(|it| format!("{}-{}", it.topic, it.partition)));
-    let more = match not_served.len().saturating_sub(NAMED) {
-        0 => String::new(),
-        more => format!(" and {more} more"),
-    };
+    let named = named.map(|it| format!("{}-{}", it.topic, it.partition));
+    let named = first_of(not_served.len(), named);
     Some(Finding {
         kind: TroubleKind::NotServed,
-        what: format!("partitions whose leader does not serve: {named}{more}; the first: {error}"),
+        what: format!("partitions whose leader does not serve: {named}; the first: {error}"),
         remedy: "`corelog topic describe` names their leaders, whose logs and `/health` say why"
             .to_owned(),
     })

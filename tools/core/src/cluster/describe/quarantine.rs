@@ -4,6 +4,7 @@ use corelog_client::{BrokerId, Quarantine, Replicas};
 use corelog_telemetry::TroubleKind;
 
 use super::findings::Finding;
+use crate::cluster::first_of;
 
 /// Maximum number of directories listed in a finding.
 const NAMED: usize = 8;
@@ -15,11 +16,8 @@ pub(super) fn findings(replicas: &Replicas) -> impl Iterator<Item = Finding> {
 }
 
 fn finding(broker: BrokerId, quarantine: &Quarantine) -> Finding {
-    let named = &quarantine.folders[..quarantine.folders.len().min(NAMED)];
-    let directories = match (quarantine.count as usize).saturating_sub(named.len()) {
-        0 => named.join(", "),
-        more => format!("{} and {more} more", named.join(", ")),
-    };
+    let named = quarantine.folders.iter().take(NAMED);
+    let directories = first_of(quarantine.count as usize, named);
     Finding {
         kind: TroubleKind::Quarantine,
         what: format!(

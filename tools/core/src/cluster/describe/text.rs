@@ -6,7 +6,7 @@ use indicatif::HumanBytes;
 
 use super::{Overview, State};
 use crate::output::TextWriter;
-use crate::table::Table;
+use crate::table::{Table, dash};
 
 pub(super) fn write(overview: &Overview, out: &mut TextWriter) -> io::Result<()> {
     let id = &overview.cluster_id;
@@ -75,18 +75,18 @@ fn brokers(overview: &Overview) -> Table {
             broker.id.to_string(),
             broker.address(),
             state.to_owned(),
-            cell(broker.rack.as_ref()),
-            cell(broker.version.as_ref()),
+            dash(broker.rack.as_ref()),
+            dash(broker.version.as_ref()),
             broker.leaders.to_string(),
             broker.size_bytes.to_string(),
-            cell(overview.feature_level.map(|_| broker.copies.replicas)),
-            cell(
+            dash(overview.feature_level.map(|_| broker.copies.replicas)),
+            dash(
                 overview
                     .feature_level
                     .map(|_| broker.copies.replicas_not_in_sync),
             ),
-            cell(broker.copies.lag_records),
-            cell(broker.copies.disk_free_bytes.map(HumanBytes)),
+            dash(broker.copies.lag_records),
+            dash(broker.copies.disk_free_bytes.map(HumanBytes)),
         ]);
     }
     table
@@ -118,11 +118,11 @@ fn members(overview: &Overview) -> Table {
         };
         table.row([
             member.id.to_string(),
-            cell(member.address.as_ref()),
+            dash(member.address.as_ref()),
             role.to_owned(),
-            cell(member.holds),
-            cell(member.holds.map(|holds| committed.saturating_sub(holds))),
-            cell(
+            dash(member.holds),
+            dash(member.holds.map(|holds| committed.saturating_sub(holds))),
+            dash(
                 member
                     .silent_ms
                     .map(|ms| format!("{}.{} s ago", ms / 1000, ms % 1000 / 100)),
@@ -130,8 +130,4 @@ fn members(overview: &Overview) -> Table {
         ]);
     }
     table
-}
-
-fn cell(value: Option<impl ToString>) -> String {
-    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
