@@ -20,7 +20,7 @@ use super::cluster::Cluster;
 use super::plan::Plan;
 use super::random::{any, once_in, pause, pick};
 use super::runner::{self, RunReport, SETTLE_TIMEOUT};
-use super::{CANARY_SEEDS, catch, faults, run_seeds_with, tiered};
+use super::{caught, faults, run_seeds_with, tiered};
 use crate::observer;
 
 const COVERAGE: &[&str] = &[
@@ -53,23 +53,16 @@ fn a_seed_is_deterministic() {
     assert_eq!(run(1), run(1));
 }
 
-macro_rules! caught {
-    ($($name:ident: $module:ident::$canary:ident, $words:literal;)+) => {$(
-        #[test]
-        fn $name() {
-            let canary = $module::canary::Canary::$canary;
-            catch($module::canary::plant, canary, $words, CANARY_SEEDS, &run);
-        }
-    )+};
-}
-
 caught! {
-    an_unchecked_end_is_caught: partition::MirrorEndUnchecked, "lacks the source's batch";
-    source_epochs_that_end_early_are_caught: partition::SourceEpochsEndAtStart, "a consumer back";
-    producer_ids_from_zero_are_caught: corelog_controller::MirrorKeepsProducerIds, "OutOfOrder";
-    an_abort_in_a_mirror_is_caught: partition::MirrorTransactionAborted, "other bytes";
-    a_reversal_that_keeps_records_is_caught: partition::ReversalKeepsRecords, "after its reversal";
-    an_overwritten_group_is_caught: coordinator::MovedGroupOverwritten, "is set back";
+    an_unchecked_end_is_caught: partition::MirrorEndUnchecked, "lacks the source's batch", run;
+    source_epochs_that_end_early_are_caught:
+        partition::SourceEpochsEndAtStart, "a consumer back", run;
+    producer_ids_from_zero_are_caught:
+        corelog_controller::MirrorKeepsProducerIds, "OutOfOrder", run;
+    an_abort_in_a_mirror_is_caught: partition::MirrorTransactionAborted, "other bytes", run;
+    a_reversal_that_keeps_records_is_caught:
+        partition::ReversalKeepsRecords, "after its reversal", run;
+    an_overwritten_group_is_caught: coordinator::MovedGroupOverwritten, "is set back", run;
 }
 
 fn run(seed: u64) -> Result<RunReport, String> {

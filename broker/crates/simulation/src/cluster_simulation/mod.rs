@@ -188,19 +188,6 @@ fn nothing_stands_still() {
 }
 
 #[test]
-fn a_lost_wake_up_between_shards_is_caught() {
-    use corelog_shard::canary::{Canary, plant};
-    let run = |seed| runner::run(seed, Plan::progress_with_consumers);
-    catch(
-        plant,
-        Canary::LostFetchWakeUp,
-        "withholds",
-        CANARY_SEEDS,
-        &run,
-    );
-}
-
-#[test]
 fn a_withdrawn_right_serves_nobody() {
     let expected = [
         "requests allowed",
@@ -209,18 +196,6 @@ fn a_withdrawn_right_serves_nobody() {
         "users deleted",
     ];
     run_seeds_with(1, &run_security, 2, &expected);
-}
-
-#[test]
-fn grants_that_outlive_their_acl_are_caught() {
-    use corelog_security::canary::{Canary, plant};
-    catch(
-        plant,
-        Canary::GrantsKeptAfterChange,
-        "it has withdrawn",
-        CANARY_SEEDS,
-        &run_security,
-    );
 }
 
 fn run_security(seed: u64) -> Result<RunReport, String> {
@@ -303,19 +278,34 @@ fn catch<C: Copy + Debug>(
     run(seed).unwrap_or_else(|fault| panic!("seed {seed}, without {canary:?}: {fault}"));
 }
 
-/// Declares tests for canaries that random faults catch without a scripted scenario.
+fn run_cluster(seed: u64) -> Result<RunReport, String> {
+    runner::run(seed, Plan::cluster)
+}
+
+/// Declares a test for each canary, from a fragment of the expected failure and the function that runs
+/// a seed.
 macro_rules! caught {
-    ($($name:ident: $module:ident::$canary:ident;)+) => {$(
+    ($($name:ident: $module:ident::$canary:ident, $words:literal, $run:expr;)+) => {$(
         #[test]
         fn $name() {
-            let run = |seed| runner::run(seed, Plan::cluster);
-            catch($module::canary::plant, $module::canary::Canary::$canary, "", CANARY_SEEDS, &run);
+            use $crate::cluster_simulation::{CANARY_SEEDS, catch};
+            let canary = $module::canary::Canary::$canary;
+            catch($module::canary::plant, canary, $words, CANARY_SEEDS, &$run);
         }
     )+};
 }
 
+use caught;
+
 caught! {
-    a_partition_that_is_deleted_with_its_leadership_is_caught: corelog_shard::DeletedWhenNotLed;
-    a_leader_before_its_registration_is_caught: corelog_shard::LeadsBeforeRegistration;
-    a_follower_that_counts_before_its_fsync_is_caught: partition::CountBeforeDurable;
+    a_partition_that_is_deleted_with_its_leadership_is_caught:
+        corelog_shard::DeletedWhenNotLed, "", run_cluster;
+    a_leader_before_its_registration_is_caught:
+        corelog_shard::LeadsBeforeRegistration, "", run_cluster;
+    a_follower_that_counts_before_its_fsync_is_caught:
+        partition::CountBeforeDurable, "", run_cluster;
+    a_lost_wake_up_between_shards_is_caught:
+        corelog_shard::LostFetchWakeUp, "withholds", |it| runner::run(it, Plan::progress_with_consumers);
+    grants_that_outlive_their_acl_are_caught:
+        corelog_security::GrantsKeptAfterChange, "it has withdrawn", run_security;
 }

@@ -19,7 +19,7 @@ use super::model::{ExitKind, PartitionId};
 use super::plan::{Node, Plan};
 use super::random::{any, draw, pause, pause_micros, pick};
 use super::runner::{self, RunReport};
-use super::{CANARY_SEEDS, catch, exactly_once, faults, run_seeds_with};
+use super::{caught, exactly_once, faults, run_seeds_with};
 use super::{share_groups, stalled_consumers, tiered};
 
 const STEPS: [(MoveStep, &str); 5] = [
@@ -51,11 +51,9 @@ fn moves_between_shards_lose_nothing() {
     run_seeds_with(WORKLOADS.len() as u64, &run, 1, &expected);
 }
 
-#[test]
-fn a_moved_log_that_no_checkpoint_lists_is_caught() {
-    use corelog_log::canary::{Canary, plant};
-    let run = |seed| with_moves(|| runner::run(seed, Plan::single_broker));
-    catch(plant, Canary::MovedLogNotListed, "", CANARY_SEEDS, &run);
+caught! {
+    a_moved_log_that_no_checkpoint_lists_is_caught:
+        corelog_log::MovedLogNotListed, "", |it| with_moves(|| runner::run(it, Plan::single_broker));
 }
 
 fn run(seed: u64) -> Result<RunReport, String> {

@@ -33,7 +33,7 @@ use super::plan::Plan;
 use super::random::{once_in, pick};
 use super::runner::{self, RunReport};
 use super::store_setup::StoreSetup;
-use super::{CANARY_SEEDS, catch};
+use super::{CANARY_SEEDS, catch, caught};
 use crate::observer;
 use site::Site;
 
@@ -130,17 +130,9 @@ fn a_broker_that_harms_its_bucket_is_caught() {
     }
 }
 
-#[test]
-fn a_broker_whose_objects_a_foreign_epoch_voids_is_caught() {
-    use corelog_remote::canary::{Canary, plant};
-    let run = |seed| run(seed, Story::ForeignObjects);
-    catch(
-        plant,
-        Canary::ForeignEpochVoids,
-        "no disk",
-        CANARY_SEEDS,
-        &run,
-    );
+caught! {
+    a_broker_whose_objects_a_foreign_epoch_voids_is_caught:
+        corelog_remote::ForeignEpochVoids, "no disk", |it| run(it, Story::ForeignObjects);
 }
 
 fn run(seed: u64, story: Story) -> Result<RunReport, String> {

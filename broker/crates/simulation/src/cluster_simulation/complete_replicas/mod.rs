@@ -16,7 +16,7 @@ use super::model::{ExitKind, PartitionId};
 use super::plan::{Node, Plan};
 use super::random::{pick, shuffled};
 use super::runner::{self, RunReport};
-use super::{CANARY_SEEDS, catch, faults, run_seeds_with};
+use super::{CANARY_SEEDS, catch, caught, faults, run_seeds_with};
 use offline_repair::Trace;
 
 #[test]
@@ -41,11 +41,9 @@ fn a_repaired_replica_that_keeps_its_loss_is_caught() {
     }
 }
 
-#[test]
-fn a_segment_of_a_deleted_topic_is_caught() {
-    use corelog_log::canary::{Canary, plant};
-    let canary = Canary::DeletedLogLeavesSegment;
-    catch(plant, canary, "starts late", CANARY_SEEDS, &run_recreations);
+caught! {
+    a_segment_of_a_deleted_topic_is_caught:
+        corelog_log::DeletedLogLeavesSegment, "starts late", run_recreations;
 }
 
 fn run_repairs(seed: u64, trace: Trace) -> Result<RunReport, String> {

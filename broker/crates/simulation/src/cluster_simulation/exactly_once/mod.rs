@@ -21,7 +21,8 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_coordinator::{group, transaction};
+use corelog_coordinator::group::coordinator;
+use corelog_coordinator::transaction;
 use corelog_protocol::ProducerEpoch;
 use corelog_replica::{observer, partition};
 use corelog_runtime::sim::{Fault, Operation};
@@ -34,7 +35,7 @@ use super::overrides::Overrides;
 use super::plan::Plan;
 use super::random::{draw, once_in, pause};
 use super::runner::{RunReport, simulate};
-use super::{CANARY_SEEDS, catch, consumers, run_seeds_with};
+use super::{caught, consumers, run_seeds_with};
 use workload::{BROKER, Workload};
 
 const SEEDS: u64 = 10;
@@ -79,41 +80,27 @@ fn a_seed_is_deterministic() {
     assert_eq!(run_seed(1, 0), run_seed(1, 0));
 }
 
-#[test]
-fn a_lost_wake_up_between_shards_is_caught() {
-    use corelog_shard::canary::{Canary, plant};
-    let run = |seed| run_seed(seed, 0);
-    catch(
-        plant,
-        Canary::LostFetchWakeUp,
-        "withholds",
-        CANARY_SEEDS,
-        &run,
-    );
-}
-
-macro_rules! caught {
-    ($($name:ident: $($module:ident)::+, $canary:ident;)+) => {$(
-        #[test]
-        fn $name() {
-            let plant = $($module)::+::canary::plant;
-            let canary = $($module)::+::canary::Canary::$canary;
-            catch(plant, canary, "", CANARY_SEEDS, &|seed| run_seed(seed, 0));
-        }
-    )+};
-}
-
 caught! {
-    markers_before_the_decision_is_durable_are_caught: transaction, MarkersBeforePrepareIsDurable;
-    an_unverified_batch_is_caught: partition, VerificationSkipped;
-    a_stable_offset_past_an_unflushed_marker_is_caught: corelog_log, StablePastUnflushedMarker;
-    a_transaction_index_lost_at_a_checkpoint_is_caught: corelog_log, TxnIndexLostAtCheckpoint;
-    an_open_transaction_lost_at_a_replay_is_caught: corelog_log, OpenTransactionLostAtReplay;
-    pending_offsets_that_are_shown_are_caught: group::coordinator, PendingOffsetsShown;
-    an_accepted_late_end_txn_is_caught: transaction, StaleEndTxnAccepted;
-    an_epoch_that_is_not_raised_is_caught: transaction, EpochNotRaised;
-    a_marker_compacted_before_its_records_is_caught: corelog_log, MarkerCompactedBeforeItsRecords;
-    a_stale_transaction_index_is_caught: corelog_log, StaleTxnIndexKept;
+    markers_before_the_decision_is_durable_are_caught:
+        transaction::MarkersBeforePrepareIsDurable, "", run_early;
+    an_unverified_batch_is_caught: partition::VerificationSkipped, "", run_early;
+    a_stable_offset_past_an_unflushed_marker_is_caught:
+        corelog_log::StablePastUnflushedMarker, "", run_early;
+    a_transaction_index_lost_at_a_checkpoint_is_caught:
+        corelog_log::TxnIndexLostAtCheckpoint, "", run_early;
+    an_open_transaction_lost_at_a_replay_is_caught:
+        corelog_log::OpenTransactionLostAtReplay, "", run_early;
+    pending_offsets_that_are_shown_are_caught: coordinator::PendingOffsetsShown, "", run_early;
+    an_accepted_late_end_txn_is_caught: transaction::StaleEndTxnAccepted, "", run_early;
+    an_epoch_that_is_not_raised_is_caught: transaction::EpochNotRaised, "", run_early;
+    a_marker_compacted_before_its_records_is_caught:
+        corelog_log::MarkerCompactedBeforeItsRecords, "", run_early;
+    a_stale_transaction_index_is_caught: corelog_log::StaleTxnIndexKept, "", run_early;
+    a_lost_wake_up_between_shards_is_caught: corelog_shard::LostFetchWakeUp, "withholds", run_early;
+}
+
+fn run_early(seed: u64) -> Result<RunReport, String> {
+    run_seed(seed, 0)
 }
 
 pub(super) fn run_seed(seed: u64, first_epoch: i16) -> Result<RunReport, String> {

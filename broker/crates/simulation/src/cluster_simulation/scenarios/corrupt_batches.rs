@@ -12,9 +12,9 @@ use corelog_runtime::sim::{Fault, Operation};
 use super::super::clients::inspector;
 use super::super::cluster::Cluster;
 use super::super::plan::{Node, Plan};
-use super::assert_passes;
 use super::corrupt_disks::segments;
 use super::fixture::{Fixture, within};
+use super::passing;
 
 /// The file of each batch in a closed segment, and the position of its first record.
 fn closed_batches(cluster: &Cluster, node: Node) -> Vec<(PathBuf, u64)> {
@@ -161,30 +161,13 @@ async fn the_longest_log_ends_in_corruption(cluster: &Rc<Cluster>) {
     fixture.until_in_sync(&all).await;
 }
 
-#[test]
-fn a_log_that_ends_in_corruption_wins_no_election_after_a_power_cut() {
-    assert_passes(1, Plan::dedicated_controllers, |cluster| {
-        Box::pin(the_longest_log_ends_in_corruption(cluster))
-    });
-}
-
-#[test]
-fn a_leader_without_space_for_a_repair_gives_way_to_a_sound_replica() {
-    assert_passes(1, Plan::combined_nodes, |cluster| {
-        Box::pin(the_leader_has_no_space(cluster))
-    });
-}
-
-#[test]
-fn a_replica_without_space_for_a_repair_stays_while_no_other_is_sound() {
-    assert_passes(1, Plan::bit_rot, |cluster| {
-        Box::pin(all_are_corrupt_and_have_no_space(cluster))
-    });
-}
-
-#[test]
-fn replicas_in_quarantine_repair_the_last_one() {
-    assert_passes(1, Plan::dedicated_controllers, |cluster| {
-        Box::pin(two_are_quarantined_and_the_third_is_corrupt(cluster))
-    });
+passing! {
+    a_log_that_ends_in_corruption_wins_no_election_after_a_power_cut:
+        the_longest_log_ends_in_corruption, Plan::dedicated_controllers, 1;
+    a_leader_without_space_for_a_repair_gives_way_to_a_sound_replica:
+        the_leader_has_no_space, Plan::combined_nodes, 1;
+    a_replica_without_space_for_a_repair_stays_while_no_other_is_sound:
+        all_are_corrupt_and_have_no_space, Plan::bit_rot, 1;
+    replicas_in_quarantine_repair_the_last_one:
+        two_are_quarantined_and_the_third_is_corrupt, Plan::dedicated_controllers, 1;
 }

@@ -6,8 +6,8 @@ use std::rc::Rc;
 
 use super::super::cluster::Cluster;
 use super::super::plan::Plan;
-use super::assert_passes;
 use super::fixture::Fixture;
+use super::passing;
 
 async fn each_node_has_another_fault(cluster: &Rc<Cluster>) {
     let fixture = Fixture::set(cluster, "sync").await;
@@ -33,9 +33,7 @@ async fn each_node_has_another_fault(cluster: &Rc<Cluster>) {
     }
 }
 
-#[test]
-fn corrupt_metadata_is_written_again_before_the_next_startup() {
-    assert_passes(1, Plan::metadata_rot, |cluster| {
-        Box::pin(each_node_has_another_fault(cluster))
-    });
+passing! {
+    corrupt_metadata_is_written_again_before_the_next_startup:
+        each_node_has_another_fault, Plan::metadata_rot, 1;
 }

@@ -61,6 +61,19 @@ macro_rules! scenarios {
     )+};
 }
 
+/// Declares one test per scenario without canaries, from its plan and its default number of seeds.
+macro_rules! passing {
+    ($($name:ident: $scenario:path, $plan:expr, $seeds:literal;)+) => {$(
+        #[test]
+        fn $name() {
+            use $crate::cluster_simulation::scenarios::assert_passes;
+            assert_passes($seeds, $plan, |cluster| Box::pin($scenario(cluster)));
+        }
+    )+};
+}
+
+use passing;
+
 scenarios! {
     liveness::many_partitions_get_a_record_each, least_memory:
         corelog_log::IdleChunkKept => "stands still";
@@ -154,108 +167,43 @@ scenarios! {
         corelog_controller::OldMetadataTrusted => "lacks committed records";
 }
 
-#[test]
-fn clocks_that_are_corrected_together_fail_no_produce() {
-    assert_passes(1, Plan::prompt_expiry, |cluster| {
-        Box::pin(clocks::all_clocks_are_corrected(cluster))
-    });
-}
-
-#[test]
-fn a_killed_controller_is_replaced_before_its_lease_ends() {
-    assert_passes(2, Plan::combined_nodes, |cluster| {
-        Box::pin(quorum::the_controller_is_killed(cluster))
-    });
-}
-
-#[test]
-fn added_partitions_are_confirmed_when_a_slow_broker_has_them() {
-    assert_passes(2, Plan::dedicated_controllers, |cluster| {
-        Box::pin(topics::partitions_are_added_beside_a_slow_disk(cluster))
-    });
-}
-
-#[test]
-fn a_broker_that_is_behind_does_not_deny_a_new_topic() {
-    assert_passes(2, Plan::dedicated_controllers, |cluster| {
-        Box::pin(topics::a_topic_is_created_beside_a_stalled_disk(cluster))
-    });
-}
-
-#[test]
-fn a_stopping_broker_waits_for_a_demoted_one_to_replace_it() {
-    assert_passes(2, Plan::progress, |cluster| {
-        Box::pin(outliers::a_sound_follower_stops(cluster))
-    });
-}
-
-#[test]
-fn a_demoted_voter_lets_a_sound_one_campaign_first() {
-    assert_passes(2, Plan::progress, |cluster| {
-        Box::pin(outliers::the_controller_dies_beside_a_demoted_voter(
-            cluster,
-        ))
-    });
-}
-
-#[test]
-fn a_restarted_broker_is_demoted_until_its_disk_recovers() {
-    assert_passes(1, Plan::progress, |cluster| {
-        Box::pin(outliers::a_broker_restarts_on_its_slow_disk(cluster))
-    });
-}
-
-#[test]
-fn health_blames_a_demoted_broker_until_it_is_fenced() {
-    assert_passes(1, Plan::progress, |cluster| {
-        Box::pin(outliers::a_demoted_broker_falls_silent(cluster))
-    });
-}
-
-#[test]
-fn a_distant_broker_is_no_outlier() {
-    assert_passes(1, Plan::progress, |cluster| {
-        Box::pin(outliers::a_broker_is_distant(cluster))
-    });
-}
-
-#[test]
-fn without_voters_a_leader_names_itself_only_while_its_whole_isr_responds() {
-    assert_passes(2, Plan::dedicated_controllers, |cluster| {
-        Box::pin(outdated::the_voters_and_then_a_follower_fall_silent(
-            cluster,
-        ))
-    });
-}
-
-#[test]
-fn a_new_disk_outlives_the_removal_of_the_old_one() {
-    assert_passes(2, Plan::dedicated_controllers, |cluster| {
-        Box::pin(disks::a_new_disk_is_down_at_the_removal(cluster))
-    });
-}
-
-#[test]
-fn a_voter_notices_at_its_next_write_that_its_metadata_has_disappeared() {
-    assert_passes(1, Plan::one_bad_disk, |cluster| {
-        Box::pin(corrupt_disks::the_metadata_disappears(cluster))
-    });
-}
-
-#[test]
-fn a_damaged_format_number_commits_nothing() {
-    assert_passes(1, Plan::dedicated_controllers, |cluster| {
-        Box::pin(corrupt_disks::a_bit_flips_in_the_format_of_a_checkpoint(
-            cluster,
-        ))
-    });
-}
-
-#[test]
-fn a_silent_follower_leaves_the_isr_of_idle_partitions_too() {
-    assert_passes(1, Plan::progress, |cluster| {
-        Box::pin(liveness::two_brokers_lose_each_other(cluster))
-    });
+passing! {
+    clocks_that_are_corrected_together_fail_no_produce:
+        clocks::all_clocks_are_corrected, Plan::prompt_expiry, 1;
+    a_killed_controller_is_replaced_before_its_lease_ends:
+        quorum::the_controller_is_killed, Plan::combined_nodes, 2;
+    added_partitions_are_confirmed_when_a_slow_broker_has_them:
+        topics::partitions_are_added_beside_a_slow_disk, Plan::dedicated_controllers, 2;
+    a_broker_that_is_behind_does_not_deny_a_new_topic:
+        topics::a_topic_is_created_beside_a_stalled_disk, Plan::dedicated_controllers, 2;
+    a_stopping_broker_waits_for_a_demoted_one_to_replace_it:
+        outliers::a_sound_follower_stops, Plan::progress, 2;
+    a_demoted_voter_lets_a_sound_one_campaign_first:
+        outliers::the_controller_dies_beside_a_demoted_voter, Plan::progress, 2;
+    a_restarted_broker_is_demoted_until_its_disk_recovers:
+        outliers::a_broker_restarts_on_its_slow_disk, Plan::progress, 1;
+    health_blames_a_demoted_broker_until_it_is_fenced:
+        outliers::a_demoted_broker_falls_silent, Plan::progress, 1;
+    a_distant_broker_is_no_outlier:
+        outliers::a_broker_is_distant, Plan::progress, 1;
+    without_voters_a_leader_names_itself_only_while_its_whole_isr_responds:
+        outdated::the_voters_and_then_a_follower_fall_silent, Plan::dedicated_controllers, 2;
+    a_new_disk_outlives_the_removal_of_the_old_one:
+        disks::a_new_disk_is_down_at_the_removal, Plan::dedicated_controllers, 2;
+    a_voter_notices_at_its_next_write_that_its_metadata_has_disappeared:
+        corrupt_disks::the_metadata_disappears, Plan::one_bad_disk, 1;
+    a_damaged_format_number_commits_nothing:
+        corrupt_disks::a_bit_flips_in_the_format_of_a_checkpoint, Plan::dedicated_controllers, 1;
+    a_silent_follower_leaves_the_isr_of_idle_partitions_too:
+        liveness::two_brokers_lose_each_other, Plan::progress, 1;
+    followers_find_a_leader_that_cannot_move_to_its_shard:
+        shards::followers_start_while_the_leader_cannot_move, shards::plan, 2;
+    a_slow_transfer_loses_no_acks_zero_record:
+        acks_zero::the_controller_responds_late, acks_zero::plan, 1;
+    a_stale_acks_zero_producer_is_redirected_without_loss:
+        acks_zero::a_producer_stays_stale, acks_zero::plan, 1;
+    a_controlled_shutdown_loses_no_acks_zero_record:
+        acks_zero::the_leader_stops, acks_zero::plan, 1;
 }
 
 #[test]
@@ -272,15 +220,6 @@ fn leader_moves_lose_no_acks_zero_record() {
 }
 
 #[test]
-fn followers_find_a_leader_that_cannot_move_to_its_shard() {
-    assert_passes(2, shards::plan, |cluster| {
-        Box::pin(shards::followers_start_while_the_leader_cannot_move(
-            cluster,
-        ))
-    });
-}
-
-#[test]
 fn moves_between_shards_lose_no_acks_zero_record() {
     use corelog_shard::canary::{Canary, plant};
     let scenario: Scenario = |cluster| Box::pin(acks_zero::the_shard_changes(cluster));
@@ -294,26 +233,5 @@ fn moves_between_shards_lose_no_acks_zero_record() {
             CANARY_SEEDS,
             &run,
         );
-    });
-}
-
-#[test]
-fn a_slow_transfer_loses_no_acks_zero_record() {
-    assert_passes(1, acks_zero::plan, |cluster| {
-        Box::pin(acks_zero::the_controller_responds_late(cluster))
-    });
-}
-
-#[test]
-fn a_stale_acks_zero_producer_is_redirected_without_loss() {
-    assert_passes(1, acks_zero::plan, |cluster| {
-        Box::pin(acks_zero::a_producer_stays_stale(cluster))
-    });
-}
-
-#[test]
-fn a_controlled_shutdown_loses_no_acks_zero_record() {
-    assert_passes(1, acks_zero::plan, |cluster| {
-        Box::pin(acks_zero::the_leader_stops(cluster))
     });
 }

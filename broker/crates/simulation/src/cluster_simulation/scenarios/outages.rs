@@ -10,8 +10,8 @@ use super::super::disk_corruption::{BadDisk, CorruptionScope};
 use super::super::model::ExitKind;
 use super::super::plan::{Node, Plan};
 use super::super::random::{draw, pause, pick, shuffled};
-use super::assert_passes;
 use super::fixture::{Fixture, within};
+use super::{assert_passes, passing};
 
 #[test]
 fn a_majority_serves_again_after_each_outage() {
@@ -30,11 +30,9 @@ fn a_majority_serves_again_after_each_outage() {
     }
 }
 
-#[test]
-fn a_majority_with_a_corrupt_disk_loses_nothing_while_the_third_is_late() {
-    assert_passes(2, Plan::dedicated_controllers, |cluster| {
-        Box::pin(one_is_corrupt_and_one_is_late(cluster))
-    });
+passing! {
+    a_majority_with_a_corrupt_disk_loses_nothing_while_the_third_is_late:
+        one_is_corrupt_and_one_is_late, Plan::dedicated_controllers, 2;
 }
 
 async fn a_minority_stays_away(cluster: &Rc<Cluster>) {

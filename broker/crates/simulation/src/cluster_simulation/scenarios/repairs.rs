@@ -7,8 +7,8 @@ use super::super::clients::moves;
 use super::super::cluster::Cluster;
 use super::super::disk_corruption::{BadDisk, CorruptionScope};
 use super::super::plan::{Node, Plan};
-use super::assert_passes;
 use super::fixture::{Fixture, within};
+use super::passing;
 
 /// The bytes in the partition's files below `parent`.
 fn bytes_in(cluster: &Cluster, node: Node, parent: &str) -> u64 {
@@ -66,16 +66,9 @@ async fn bit_flips_on_a_nearly_full_disk(cluster: &Rc<Cluster>) {
     fixture.until_in_sync(&all).await;
 }
 
-#[test]
-fn a_replica_that_moved_while_its_broker_was_down_is_deleted() {
-    assert_passes(1, Plan::dedicated_controllers, |cluster| {
-        Box::pin(replica_moves_from_a_dead_leader(cluster))
-    });
-}
-
-#[test]
-fn a_corrupt_replica_gives_its_space_to_the_new_copy() {
-    assert_passes(1, Plan::dedicated_controllers, |cluster| {
-        Box::pin(bit_flips_on_a_nearly_full_disk(cluster))
-    });
+passing! {
+    a_replica_that_moved_while_its_broker_was_down_is_deleted:
+        replica_moves_from_a_dead_leader, Plan::dedicated_controllers, 1;
+    a_corrupt_replica_gives_its_space_to_the_new_copy:
+        bit_flips_on_a_nearly_full_disk, Plan::dedicated_controllers, 1;
 }

@@ -11,8 +11,8 @@ use super::super::cluster::Cluster;
 use super::super::plan::{Plan, id_of};
 use super::super::random::{pause, pick};
 use super::super::runner::simulate;
-use super::assert_passes;
 use super::fixture::Fixture;
+use super::passing;
 use crate::observer;
 
 /// The default timeouts.
@@ -104,23 +104,13 @@ async fn only_the_controller_is_slow(cluster: &Rc<Cluster>) {
     .await;
 }
 
-#[test]
-fn a_dedicated_controller_with_the_only_slow_disk_resigns() {
-    assert_passes(1, Plan::dedicated_controllers, |cluster| {
-        Box::pin(only_the_controller_is_slow(cluster))
-    });
-}
-
-#[test]
-fn slow_disks_fence_nobody_and_a_hung_one_is_found_after_them() {
-    assert_passes(1, plan, |cluster| Box::pin(all_stay_in_service(cluster)));
-}
-
-#[test]
-fn a_controller_is_replaced_and_returns_on_slow_disks() {
-    assert_passes(1, plan, |cluster| {
-        Box::pin(the_controller_dies_and_returns(cluster))
-    });
+passing! {
+    a_dedicated_controller_with_the_only_slow_disk_resigns:
+        only_the_controller_is_slow, Plan::dedicated_controllers, 1;
+    slow_disks_fence_nobody_and_a_hung_one_is_found_after_them:
+        all_stay_in_service, plan, 1;
+    a_controller_is_replaced_and_returns_on_slow_disks:
+        the_controller_dies_and_returns, plan, 1;
 }
 
 #[test]

@@ -14,7 +14,7 @@ use std::time::Duration;
 use corelog_config::BrokerConfig;
 use corelog_objects::SimulatedStore;
 use corelog_protocol::ProducerEpoch;
-use corelog_replica::partition::canary::{Canary, plant};
+use corelog_replica::partition;
 use corelog_runtime::random_u64;
 use corelog_runtime::sim::NetworkFaults;
 use corelog_shard::observer::{ObservedEvent as ShardEvent, watch};
@@ -28,7 +28,7 @@ use super::random::{draw, pause, pick};
 use super::runner::{self, RunReport};
 use super::scenarios::within;
 use super::store_setup::StoreSetup;
-use super::{CANARY_SEEDS, catch, run_seeds_with};
+use super::{caught, run_seeds_with};
 use crate::observer::ObservedEvent;
 use consumer::{Reference, StalledConsumer};
 use event::Event;
@@ -52,15 +52,9 @@ fn a_stalled_consumer_gets_the_announced_bytes_or_is_disconnected() {
     run_seeds_with(Event::ALL.len() as u64, &run, 1, &expected);
 }
 
-#[test]
-fn records_that_are_read_again_without_a_check_are_caught() {
-    catch(
-        plant,
-        Canary::RereadNotVerified,
-        "other bytes",
-        CANARY_SEEDS,
-        &run,
-    );
+caught! {
+    records_that_are_read_again_without_a_check_are_caught:
+        partition::RereadNotVerified, "other bytes", run;
 }
 
 pub(super) fn run(seed: u64) -> Result<RunReport, String> {

@@ -29,7 +29,7 @@ use super::random::{draw, once_in, pause, pick};
 use super::runner::{self, RunReport};
 use super::scenarios::within;
 use super::store_setup::StoreSetup;
-use super::{CANARY_SEEDS, catch, faults};
+use super::{caught, faults};
 
 /// The topic that is deleted in the end.
 const PASSING: &str = "passing";
@@ -54,28 +54,11 @@ fn tiered_topics_keep_their_promises() {
     super::run_seeds_with(2, &run, 1, &expected);
 }
 
-#[test]
-fn tiered_topics_without_the_aborts_of_later_objects_are_caught() {
-    use corelog_tiering::canary::{Canary, plant};
-    catch(
-        plant,
-        Canary::OnlyAbortsWithinObject,
-        "is not whole",
-        CANARY_SEEDS,
-        &scripted::run,
-    );
-}
-
-#[test]
-fn tiered_topics_whose_lower_epoch_wins_are_caught() {
-    use corelog_remote::canary::{Canary, plant};
-    catch(
-        plant,
-        Canary::LowerEpochWins,
-        "the store lacks",
-        CANARY_SEEDS,
-        &scripted::run,
-    );
+caught! {
+    tiered_topics_without_the_aborts_of_later_objects_are_caught:
+        corelog_tiering::OnlyAbortsWithinObject, "is not whole", scripted::run;
+    tiered_topics_whose_lower_epoch_wins_are_caught:
+        corelog_remote::LowerEpochWins, "the store lacks", scripted::run;
 }
 
 /// Gives the cluster an empty store. All nodes cut objects into the same pieces, as real ones do.

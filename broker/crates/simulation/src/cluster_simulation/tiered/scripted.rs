@@ -19,10 +19,10 @@ use super::super::model::PartitionId;
 use super::super::plan::{Plan, id_of, node_of};
 use super::super::progress::LastingFault;
 use super::super::random::pause;
-use super::super::runner::{self, RunReport};
+use super::super::runner::{self, RunReport, Scenario};
 use super::super::scenarios::within;
 use super::super::store_setup::first_call;
-use super::super::{CANARY_SEEDS, catch};
+use super::super::{CANARY_SEEDS, catch, caught};
 use super::{add_store, recorded, store_of};
 
 #[test]
@@ -37,48 +37,13 @@ fn tiered_topics_with_a_faulty_replica_are_caught() {
     }
 }
 
-#[test]
-fn tiered_topics_whose_deposed_leader_records_an_end_are_caught() {
-    use corelog_controller::canary::{Canary, plant};
-    let run = |seed| {
-        runner::simulate(seed, Plan::combined_nodes, |cluster| {
-            add_store(cluster);
-            Box::pin(runner::run_and_verify(cluster, |it| {
-                Box::pin(within(it, "the script", propose_late(it)))
-            }))
-        })
-    };
-    catch(
-        plant,
-        Canary::RemoteEpochUnchecked,
-        "a deposed leader",
-        CANARY_SEEDS,
-        &run,
-    );
-}
-
-#[test]
-fn tiered_topics_whose_merges_forget_aborts_are_caught() {
-    use corelog_tiering::canary::{Canary, plant};
-    let run = |seed| {
-        runner::simulate(
-            seed,
-            || Plan::bucket(1),
-            |cluster| {
-                add_store(cluster);
-                Box::pin(runner::run_and_verify(cluster, |it| {
-                    Box::pin(within(it, "the script", abort_in_small_objects(it)))
-                }))
-            },
-        )
-    };
-    catch(
-        plant,
-        Canary::MergeForgetsAborts,
-        "is not whole",
-        CANARY_SEEDS,
-        &run,
-    );
+caught! {
+    tiered_topics_whose_deposed_leader_records_an_end_are_caught:
+        corelog_controller::RemoteEpochUnchecked, "a deposed leader",
+        |seed| run_script(seed, Plan::combined_nodes, |it| Box::pin(propose_late(it)));
+    tiered_topics_whose_merges_forget_aborts_are_caught:
+        corelog_tiering::MergeForgetsAborts, "is not whole",
+        |seed| run_script(seed, || Plan::bucket(1), |it| Box::pin(abort_in_small_objects(it)));
 }
 
 #[test]
@@ -89,12 +54,7 @@ fn a_new_replica_gets_the_history_from_a_leader_that_cannot_move_to_its_shard() 
         plan
     };
     for seed in seeds(2) {
-        let report = runner::simulate(seed, plan, |cluster| {
-            add_store(cluster);
-            Box::pin(runner::run_and_verify(cluster, |it| {
-                Box::pin(within(it, "the script", add_replica_during_move(it)))
-            }))
-        });
+        let report = run_script(seed, plan, |it| Box::pin(add_replica_during_move(it)));
         report.unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
     }
 }
@@ -174,11 +134,14 @@ async fn propose_late(cluster: &Rc<Cluster>) {
 }
 
 pub(super) fn run(seed: u64) -> Result<RunReport, String> {
-    runner::simulate(seed, Plan::combined_nodes, |cluster| {
+    run_script(seed, Plan::combined_nodes, |it| Box::pin(script(it)))
+}
+
+fn run_script(seed: u64, plan: fn() -> Plan, script: Scenario) -> Result<RunReport, String> {
+    runner::simulate(seed, plan, |cluster| {
         add_store(cluster);
-        Box::pin(runner::run_and_verify(cluster, |it| {
-            Box::pin(within(it, "the script", script(it)))
-        }))
+        let scenario = within(cluster, "the script", async move { script(cluster).await });
+        Box::pin(runner::await_and_verify(cluster, Box::pin(scenario)))
     })
 }
 
