@@ -24,6 +24,7 @@ use super::model::ExitKind;
 use super::plan::Node;
 use super::random::{any, draw, once_in, pause, pick, shuffled};
 use super::runner::SETTLE_TIMEOUT;
+use super::waiting::poll;
 
 /// A service manager kills a broker that takes longer to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -91,7 +92,7 @@ async fn change_metadata(cluster: Rc<Cluster>) {
     let mut client = Client::new(&cluster);
     pause(1..400).await;
     if cluster.plan.nodes > 3 {
-        let image = cluster.model().metadata.newest().unwrap();
+        let image = cluster.image();
         let partition_id = (image.topic(TOPIC).unwrap().id, PartitionIndex::new(0));
         let replicas = shuffled(0..cluster.plan.nodes)[..3].to_vec();
         moves::reassign(&mut client, partition_id, Some(replicas)).await;
@@ -146,12 +147,12 @@ async fn round(cluster: &Rc<Cluster>, disks: &mut [BadDisk]) {
         }
     }
     start(cluster, down).await;
-    let serving = async {
-        while !cluster.have_all_started() {
-            pause(5..20).await;
-        }
-    };
-    let _ = timeout(Duration::from_millis(pick(&[30, 2_000, 2_000])), serving).await;
+    let all_serve = || cluster.have_all_started();
+    let _ = timeout(
+        Duration::from_millis(pick(&[30, 2_000, 2_000])),
+        poll(5..20, &all_serve),
+    )
+    .await;
 }
 
 /// Stops or crashes the nodes concurrently, mostly in the same way. They stay down until
@@ -191,7 +192,6 @@ async fn start(cluster: &Rc<Cluster>, nodes: Vec<Node>) {
             pause(3_000..4_500).await;
         }
         pause(0..pick(&[5, 5, 100, 1_500])).await;
-        cluster.servers[node].is_in_service.set(true);
-        cluster.start(node);
+        cluster.put_in_service(node);
     }
 }

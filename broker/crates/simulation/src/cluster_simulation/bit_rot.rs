@@ -20,7 +20,7 @@ use corelog_log::inspect::{
 use corelog_metadata::TopicImage;
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{Offset, PartitionIndex};
-use corelog_runtime::{BLOCK, timeout};
+use corelog_runtime::BLOCK;
 use corelog_types::TopicPartition;
 
 use super::clients::client::{Client, UNLIMITED_TRIES};
@@ -30,6 +30,7 @@ use super::model::{ExitKind, PartitionId};
 use super::plan::{Node, Plan, id_of};
 use super::random::{any, draw, once_in, pause, pick, shuffled};
 use super::runner::{SETTLE_TIMEOUT, run_scenario};
+use super::waiting::poll_for;
 
 /// The base offset's lowest bytes in a batch. A flip before them moves it out of its segment.
 const LOW_OFFSET_BYTES: Range<u64> = 5..8;
@@ -101,7 +102,7 @@ async fn scenario(cluster: &Rc<Cluster>) {
     let mut rot = BitRot::default();
     for _ in 0..3 {
         pause(500..1_000).await;
-        let image = cluster.model().metadata.newest().unwrap();
+        let image = cluster.image();
         for topic in image.topics() {
             for (index, _) in topic.indexed_partitions() {
                 rot.flip_in_every_replica(cluster, topic, index);
@@ -205,14 +206,9 @@ impl BitRot {
 
     /// Fails the run unless all flips on the nodes in service are repaired in time.
     pub(super) async fn until_healed(&self, cluster: &Cluster) {
-        let healing = async {
-            while find_corruption(cluster, &self.flips).is_some() {
-                pause(50..100).await;
-            }
-        };
-        if timeout(SETTLE_TIMEOUT, healing).await.is_err() {
-            let left = find_corruption(cluster, &self.flips);
-            return cluster.fail(format!("corruption is not repaired: {left:?}"));
+        let check = || find_corruption(cluster, &self.flips).map_or(Ok(()), Err);
+        if let Err(left) = poll_for(SETTLE_TIMEOUT, 50..100, &check).await {
+            return cluster.fail(format!("corruption is not repaired {left}"));
         }
         for (words, what) in [
             ("is_identical=true", "repairs with identical batches"),
@@ -220,8 +216,7 @@ impl BitRot {
             ("quarantined the replica", "replicas copied anew"),
         ] {
             for node in cluster.nodes() {
-                let machine = cluster.machine(node).address();
-                if cluster.event_log.find(machine, words).is_some() {
+                if cluster.find_logged(node, words).is_some() {
                     cluster.model().count(what);
                 }
             }
@@ -382,7 +377,7 @@ fn find_corruption(cluster: &Cluster, flips: &[Flip]) -> Option<String> {
 
 /// Whether all of the segment is below its log's start offset.
 fn is_deleted(cluster: &Cluster, node: Node, file: &Path) -> bool {
-    let image = cluster.model().metadata.newest().unwrap();
+    let image = cluster.image();
     let mut later = segments(cluster, node).into_iter();
     let next = later.find(|(it, _)| it.parent() == file.parent() && it.as_path() > file);
     image.topics().any(|topic| {

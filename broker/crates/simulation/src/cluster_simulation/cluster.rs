@@ -6,10 +6,11 @@ use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 
-use corelog_metadata::{DirectoryId, Incarnation, PartitionImage};
+use corelog_metadata::{DirectoryId, Incarnation, MetadataImage, PartitionImage};
 use corelog_replica::observer::ObservedEvent as ReplicaEvent;
-use corelog_runtime::sim::{Machine, World};
+use corelog_runtime::sim::{Machine, World, unmetered};
 use corelog_runtime::{Event, Notify, spawn};
 use corelog_server::broker::shard_thread::ShardHooks;
 use corelog_shard::Router;
@@ -20,12 +21,12 @@ use super::event_log::EventLog;
 use super::load::Load;
 use super::model::{ExitKind, Model, PartitionId};
 use super::overrides::{Hooks, Overrides};
-use super::plan::{Node, PORT, Plan, id_of};
+use super::plan::{Node, PORT, Plan, id_of, node_of};
 use super::process::Process;
 use super::random::{once_in, pause, pick};
 use super::shard_moves::{self, ShardMoves};
 use super::store_setup::StoreSetup;
-use crate::observer::ObservedEvent;
+use crate::observer::{self, ObservedEvent};
 
 const FAILED_STARTS_MAX: u32 = 5;
 
@@ -182,6 +183,29 @@ impl Cluster {
         self.has_client_faults.get() && once_in(times)
     }
 
+    /// The newest that any node has applied. The cluster must have formed.
+    pub(super) fn image(&self) -> Arc<MetadataImage> {
+        self.model().metadata.newest().unwrap()
+    }
+
+    /// Empty if the topic does not exist.
+    pub(super) fn partitions_of(&self, name: &str) -> Vec<PartitionId> {
+        let image = self.image();
+        let topic = image.topic(name).into_iter();
+        let partitions =
+            topic.flat_map(|it| it.indexed_partitions().map(|(index, _)| (it.id, index)));
+        partitions.collect()
+    }
+
+    pub(super) fn leader(&self, partition_id: PartitionId) -> Option<Node> {
+        self.state(partition_id)?.leader.map(node_of)
+    }
+
+    /// Finds a warning or an error of the node that contains `words`.
+    pub(super) fn find_logged(&self, node: Node, words: &str) -> Option<String> {
+        self.event_log.find(self.machine(node).address(), words)
+    }
+
     /// The partition's state in the newest image.
     pub(super) fn state(&self, (topic, index): PartitionId) -> Option<PartitionImage> {
         let image = self.model().metadata.newest()?;
@@ -237,6 +261,12 @@ impl Cluster {
             }
         })
         .detach();
+    }
+
+    /// Starts a node that is out of service.
+    pub(super) fn put_in_service(self: &Rc<Self>, node: Node) {
+        self.servers[node].is_in_service.set(true);
+        self.start(node);
     }
 
     /// The node's `cluster.nodes`. A broker that began standalone may leave it empty after others
@@ -351,6 +381,12 @@ impl Cluster {
                 "broker {broker} exceeds its memory budget: {peak} of {budget} bytes"
             ));
         }
+    }
+
+    /// Passes the events of all crates to the model, until the result is dropped.
+    pub(super) fn watch(self: &Rc<Self>) -> impl Sized + use<> {
+        let cluster = Rc::clone(self);
+        observer::watch(move |event| unmetered(|| cluster.observe(event)))
     }
 
     /// Passes an event from the current machine to the model.

@@ -69,8 +69,7 @@ pub(super) fn heal(cluster: &Rc<Cluster>) {
 
 async fn join_later(cluster: Rc<Cluster>, node: Node) {
     pause(100..1_500).await;
-    cluster.servers[node].is_in_service.set(true);
-    cluster.start(node);
+    cluster.put_in_service(node);
 }
 
 /// Picks a random node, the controller, the leader of an under-replicated partition, or a node that

@@ -44,7 +44,7 @@ pub(super) fn copy_disk(cluster: &Cluster, node: Node) -> TempDir {
     }
     // A simulated node keeps these in memory.
     let (id, directory) = (id_of(node), cluster.servers[node].directory.get());
-    let image = cluster.model().metadata.newest().unwrap();
+    let image = cluster.image();
     let properties = format!(
         "version=1\ncorelog.format.version=2\nnode.id={id}\ndirectory.id={directory}\ncluster.id={}\n",
         image.cluster_id

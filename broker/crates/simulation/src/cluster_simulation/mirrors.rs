@@ -21,7 +21,6 @@ use super::plan::Plan;
 use super::random::{any, once_in, pause, pick};
 use super::runner::{self, RunReport, SETTLE_TIMEOUT};
 use super::{caught, faults, run_seeds_with, tiered};
-use crate::observer;
 
 const COVERAGE: &[&str] = &[
     "aborts after a promotion",
@@ -72,8 +71,7 @@ fn run(seed: u64) -> Result<RunReport, String> {
 }
 
 async fn copy_under_faults(cluster: &Rc<Cluster>) -> Result<(), String> {
-    let observed = Rc::clone(cluster);
-    let _watching = observer::watch(move |event| observed.observe(event));
+    let _watching = cluster.watch();
     if once_in(8) {
         tiered::add_store(cluster);
         cluster.model().count("tiered mirrors");

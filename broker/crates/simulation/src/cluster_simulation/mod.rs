@@ -58,6 +58,7 @@ mod share_groups;
 mod stalled_consumers;
 mod store_setup;
 mod tiered;
+mod waiting;
 
 use std::fmt::Debug;
 

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use corelog_runtime::sim::NetworkFaults;
+
 use super::cluster::Cluster;
 use super::plan::{Node, id_of};
 
@@ -11,6 +13,34 @@ impl Cluster {
     pub(super) fn slow_disk(&self, node: Node, delay: Duration) {
         self.log_event(node, format_args!("takes {delay:?} longer for an fsync"));
         self.machine(node).disk().set_delays(delay, Duration::ZERO);
+    }
+
+    pub(super) fn cut(&self, node: Node, others: impl IntoIterator<Item = Node>) {
+        for other in others {
+            self.log_event(node, format_args!("is cut from {}", id_of(other)));
+            self.world.cut(self.machine(node), self.machine(other));
+        }
+    }
+
+    /// Partitions the node from all others. Clients still reach it.
+    pub(super) fn isolate(&self, node: Node) {
+        self.cut(node, self.nodes().filter(|it| *it != node));
+    }
+
+    /// Sets the largest TCP window of new connections, and ends their faults.
+    pub(super) fn set_window(&self, window: usize) {
+        self.world.set_weather(NetworkFaults {
+            window,
+            ..NetworkFaults::FAIR
+        });
+    }
+
+    /// Ends the cuts and delays between the node and these others.
+    pub(super) fn reconnect(&self, node: Node, others: impl IntoIterator<Item = Node>) {
+        for other in others {
+            self.log_event(node, format_args!("reaches {} again", id_of(other)));
+            self.world.heal(self.machine(node), self.machine(other));
+        }
     }
 
     /// Adds `delay` in one direction.

@@ -25,7 +25,7 @@ use super::consumers::{self, ConsumedTopic, ConsumerOptions, Consumers};
 use super::load::{BATCH_OVERHEAD, Load};
 use super::plan::{Node, id_of};
 use super::random::{any, draw, once_in, pause, pick};
-use super::scenarios::within;
+use super::waiting::{poll, within};
 
 const TOPIC: &str = "lasting-sync";
 /// `controlled.shutdown.timeout.ms`, plus time for the later shutdown phases.
@@ -141,12 +141,11 @@ async fn must_stop(cluster: &Cluster, node: Node) {
     let server = &cluster.servers[node];
     server.is_in_service.set(false);
     cluster.ask_to_stop(node);
-    let stopping = async {
-        while cluster.is_running(node) {
-            pause(10..20).await;
-        }
-    };
-    if timeout(STOP_TIMEOUT, stopping).await.is_err() {
+    let has_stopped = || !cluster.is_running(node);
+    if timeout(STOP_TIMEOUT, poll(10..20, &has_stopped))
+        .await
+        .is_err()
+    {
         cluster.fail(format!("the stop of broker {} does not end", id_of(node)));
     }
     server.is_in_service.set(true);
@@ -208,11 +207,7 @@ impl Producers {
         topic.configs = configs.into();
         let producers = within(cluster, "a topic and its producers", async {
             admin::create(&mut Client::new(cluster), UNLIMITED_TRIES, vec![topic]).await;
-            while inspector::healthy_image(cluster).is_err()
-                || cluster.model().metadata.voters().len() < 3
-            {
-                pause(5..10).await;
-            }
+            poll(5..10, &|| inspector::is_complete(cluster)).await;
             let producers = (0..load.connections).map(async |_| {
                 let mut client = Client::new(cluster);
                 let sequences = producer::new_producer(&mut client).await;
@@ -222,7 +217,7 @@ impl Producers {
             join_all(producers).await
         });
         let producers = producers.await;
-        let image = cluster.model().metadata.newest().unwrap();
+        let image = cluster.image();
         let bystander = |_| {
             let mut client = Client::new(cluster);
             client.requires_responses = true;

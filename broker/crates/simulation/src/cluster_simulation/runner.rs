@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_runtime::sim::{World, unmetered};
+use corelog_runtime::sim::World;
 use corelog_runtime::timeout;
 use futures_util::future::{LocalBoxFuture, select};
 
@@ -17,8 +17,8 @@ use super::event_log::EventLog;
 use super::model::Counts;
 use super::plan::{Plan, id_of};
 use super::random::{once_in, pause};
+use super::waiting::poll;
 use super::{bad_disks, faults, progress, shard_moves};
-use crate::observer;
 
 /// Virtual time allowed for the cluster to form, and to recover after healing.
 pub(super) const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -106,20 +106,18 @@ pub(super) async fn run_and_verify(cluster: &Rc<Cluster>, scenario: Scenario) {
 
 /// Like [`run_and_verify`], for a scenario that has state.
 pub(super) async fn await_and_verify(cluster: &Rc<Cluster>, scenario: LocalBoxFuture<'_, ()>) {
-    let observed = Rc::clone(cluster);
-    let _watching = observer::watch(move |event| unmetered(|| observed.observe(event)));
+    let _watching = cluster.watch();
     for node in cluster.nodes() {
         cluster.start(node);
         if once_in(4) {
             pause(0..300).await;
         }
     }
-    let formed = timeout(SETTLE_TIMEOUT, async {
-        while !cluster.plan.has_early_faults && !cluster.have_all_started() {
-            pause(10..20).await;
-        }
-    });
-    if formed.await.is_err() {
+    let may_begin = || cluster.plan.has_early_faults || cluster.have_all_started();
+    if timeout(SETTLE_TIMEOUT, poll(10..20, &may_begin))
+        .await
+        .is_err()
+    {
         return cluster.fail("the cluster does not form".to_owned());
     }
     scenario.await;
@@ -168,10 +166,7 @@ pub(super) fn check_healthy_disks(cluster: &Cluster) {
         findings.extend([".damaged", "found corruption"]);
     }
     for node in 0..cluster.plan.nodes {
-        let machine = cluster.machine(node).address();
-        let found = findings
-            .iter()
-            .find_map(|it| cluster.event_log.find(machine, it));
+        let found = findings.iter().find_map(|it| cluster.find_logged(node, it));
         if let Some(found) = found.filter(|_| !cluster.model().bad_disks.is_corrupted(node)) {
             cluster.fail(format!(
                 "node {} finds corruption on a healthy disk:{found}",

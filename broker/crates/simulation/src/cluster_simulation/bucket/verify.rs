@@ -15,6 +15,7 @@ use super::super::clients::unchecked;
 use super::super::model::{PartitionId, ensure};
 use super::super::random::{once_in, pause};
 use super::super::runner::SETTLE_TIMEOUT;
+use super::super::waiting::poll;
 use super::TOPIC;
 use super::ledger::gaps;
 use super::site::{DROPS_LOCAL, Site};
@@ -256,12 +257,7 @@ impl Site {
     }
 
     pub(super) async fn until(&self, what: &str, holds: &dyn Fn() -> bool) {
-        let polling = async {
-            while !holds() {
-                pause(10..40).await;
-            }
-        };
-        self.within(what, Box::pin(polling)).await;
+        self.within(what, Box::pin(poll(10..40, holds))).await;
     }
 
     pub(super) async fn within(&self, what: &str, step: LocalBoxFuture<'_, ()>) {

@@ -12,8 +12,8 @@ use futures_util::future::join_all;
 
 use super::super::cluster::Cluster;
 use super::super::model::{FetchedRecord, PartitionId};
-use super::super::plan::node_of;
 use super::super::random::{once_in, pause};
+use super::super::waiting::poll;
 use super::client::{Client, Target};
 use super::inspector::healthy_image;
 use super::log::Log;
@@ -23,13 +23,9 @@ use super::{moves, reader, scrubber};
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(in super::super) async fn audit(cluster: &Rc<Cluster>) {
-    let healing = async {
-        while healthy_image(cluster).is_err() {
-            pause(20..50).await;
-        }
-    };
-    let _ = timeout(SETTLE_TIMEOUT, healing).await;
-    let image = cluster.model().metadata.newest().unwrap();
+    let is_healthy = || healthy_image(cluster).is_ok();
+    let _ = timeout(SETTLE_TIMEOUT, poll(20..50, &is_healthy)).await;
+    let image = cluster.image();
     let partition_ids = image.topics().flat_map(|topic| {
         let partitions = topic.indexed_partitions();
         partitions.map(move |(index, _)| ((topic.id, index), topic.internal))
@@ -72,7 +68,7 @@ async fn read(
         let mut breaks = cluster.model().breaks(partition_id);
         while log.end < cluster.model().partitions.committed_end(partition_id) {
             // Clients drop internal topics from their metadata, so look the leader up directly.
-            let leader = cluster.state(partition_id).unwrap().leader.map(node_of);
+            let leader = cluster.leader(partition_id);
             let (source, from) = (
                 (leader.map_or(Target::Any, Target::Node), partition_id),
                 log.end,

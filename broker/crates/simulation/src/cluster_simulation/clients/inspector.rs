@@ -120,6 +120,11 @@ pub(in super::super) fn healthy_image(cluster: &Cluster) -> Result<Arc<MetadataI
     Ok(image)
 }
 
+/// Whether a new cluster is healthy, and has its three voters.
+pub(in super::super) fn is_complete(cluster: &Cluster) -> bool {
+    healthy_image(cluster).is_ok() && cluster.model().metadata.voters().len() >= 3
+}
+
 fn served_image(cluster: &Cluster) -> Result<Arc<MetadataImage>, String> {
     let model = cluster.model();
     if let Some(node) = cluster

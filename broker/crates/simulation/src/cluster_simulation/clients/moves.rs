@@ -10,13 +10,13 @@ use corelog_protocol::native::{
     ShardMove,
 };
 use corelog_protocol::{ErrorCode, ShardId};
-use corelog_runtime::timeout;
 
 use super::super::cluster::Cluster;
 use super::super::model::PartitionId;
 use super::super::plan::{Node, id_of};
 use super::super::random::{any, draw, once_in, pause, pick};
 use super::super::runner::SETTLE_TIMEOUT;
+use super::super::waiting::poll_for;
 use super::client::{Client, Target, UNLIMITED_TRIES};
 use super::inspector::healthy_image;
 
@@ -80,14 +80,7 @@ pub(crate) async fn roll(cluster: &Rc<Cluster>) {
 }
 
 async fn wait(cluster: &Cluster, check: impl Fn() -> Result<(), String>) {
-    let waited = timeout(SETTLE_TIMEOUT, async {
-        while check().is_err() {
-            pause(10..20).await;
-        }
-    });
-    if waited.await.is_err() {
-        cluster.check(check());
-    }
+    cluster.check(poll_for(SETTLE_TIMEOUT, 10..20, &check).await);
 }
 
 /// A random replica set, usually of three.

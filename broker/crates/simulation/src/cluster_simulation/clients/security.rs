@@ -84,7 +84,7 @@ pub(crate) async fn run(cluster: &Rc<Cluster>) {
         }
     }
     // The model checks that every broker ends with this image, or a later one.
-    let image = cluster.model().metadata.newest().unwrap();
+    let image = cluster.image();
     if !acknowledged.is_kept_by(&image.security) {
         cluster.fail("an acknowledged change of users, ACLs or quotas is lost".to_owned());
     }

@@ -137,7 +137,7 @@ pub(crate) async fn finalize_upgrade(client: &mut Client, level: u16) -> bool {
 
 pub(crate) async fn read_dead_letters(client: &mut Client, id: PartitionId) -> Vec<DeadLetter> {
     let (mut letters, mut from, mut scratch) = (Vec::new(), Offset::ZERO, Vec::new());
-    let image = client.cluster.model().metadata.newest().unwrap();
+    let image = client.cluster.image();
     while from < client.cluster.model().partitions.committed_end(id) {
         let request = reader::request_for(id, from, IsolationLevel::ReadUncommitted, 200);
         let error_of = |it: &FetchResponse| it.partitions[0].error;

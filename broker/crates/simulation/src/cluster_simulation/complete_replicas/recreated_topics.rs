@@ -13,7 +13,7 @@ use super::super::clients::{admin, producer, reader, topics};
 use super::super::cluster::Cluster;
 use super::super::model::PartitionId;
 use super::super::random::{any, draw, once_in, pause, pause_micros, pick};
-use super::super::scenarios::within;
+use super::super::waiting::within;
 use super::{crash, prefer};
 
 pub(super) const COVERAGE: &[&str] = &[

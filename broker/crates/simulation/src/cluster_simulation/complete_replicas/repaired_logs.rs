@@ -29,7 +29,7 @@ use super::super::model::{KEYS, PartitionId, key_of};
 use super::super::plan::{Node, node_of};
 use super::super::random::{any, draw, once_in, pause, pick, shuffled};
 use super::super::runner::SETTLE_TIMEOUT;
-use super::super::scenarios::within;
+use super::super::waiting::within;
 use super::offline_repair::{Damage, StoppedLog, Trace};
 use super::{crash, prefer};
 
@@ -67,7 +67,7 @@ pub(super) async fn run(cluster: &Rc<Cluster>, trace: Trace) {
     };
     let topics = vec![admin::topic(name, 1, 3, configs)];
     admin::create(&mut Client::new(cluster), UNLIMITED_TRIES, topics).await;
-    let image = cluster.model().metadata.newest().unwrap();
+    let image = cluster.image();
     let story = Story {
         cluster,
         id: (image.topic(name).unwrap().id, PartitionIndex::ZERO),
@@ -152,8 +152,7 @@ impl Story<'_> {
         let damages = self.repair(&repaired, end, is_alone);
 
         for node in shuffled(stopped) {
-            cluster.servers[node].is_in_service.set(true);
-            cluster.start(node);
+            cluster.put_in_service(node);
             pause(0..pick(&[5, 100, 600])).await;
         }
         let may_lead = self.trace != Trace::Nothing || !damages.contains(&Damage::OldestSegments);
@@ -259,7 +258,7 @@ impl Story<'_> {
             loop {
                 inspector::until_healthy(&mut client, &waits_for).await;
                 // A replica that wins a log comparison is in the ISR while it fills its hole.
-                let leader = cluster.state(self.id).unwrap().leader.map(node_of).unwrap();
+                let leader = cluster.leader(self.id).unwrap();
                 let is_filling = cluster
                     .model()
                     .repairs(self.id)

@@ -56,11 +56,7 @@ impl Disks {
 
     /// Whether the broker has ever refused records for lack of space.
     pub(super) fn has_run_full(&self, node: Node) -> bool {
-        let machine = self.cluster.machine(node).address();
-        let warning = self
-            .cluster
-            .event_log
-            .find(machine, "no space left on the disk");
+        let warning = self.cluster.find_logged(node, "no space left on the disk");
         warning.is_some()
     }
 }

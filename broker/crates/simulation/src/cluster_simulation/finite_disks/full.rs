@@ -16,10 +16,10 @@ use super::super::cluster::Cluster;
 use super::super::model::{ExitKind, PartitionId, Transaction};
 use super::super::plan::Node;
 use super::super::random::{draw, once_in, pause, pick, shuffled};
-use super::super::scenarios::within;
+use super::super::waiting::{poll, within};
 use super::disks::Disks;
 use super::until_healthy;
-use super::workload::{self, BATCH_BYTES, BULK, Group, partitions_of};
+use super::workload::{self, BATCH_BYTES, BULK, Group};
 
 /// A topic with few records, none of which may be deleted.
 const QUIET: &str = "quiet";
@@ -69,10 +69,7 @@ pub(super) async fn run(cluster: &Rc<Cluster>, disks: &Disks, remedy: Remedy) {
         admin::create(client, UNLIMITED_TRIES, topics),
     )
     .await;
-    let (bulk, quiet) = (
-        partitions_of(cluster, BULK),
-        partitions_of(cluster, QUIET)[0],
-    );
+    let (bulk, quiet) = (cluster.partitions_of(BULK), cluster.partitions_of(QUIET)[0]);
     within(cluster, "the first commit", group.commit(client, quiet)).await;
     let spans_bulk = once_in(3);
     let spanned = [&[quiet][..], if spans_bulk { &bulk[..] } else { &[] }].concat();
@@ -86,7 +83,7 @@ pub(super) async fn run(cluster: &Rc<Cluster>, disks: &Disks, remedy: Remedy) {
     // A full disk closes these logs' segments, to compact them.
     for id in [OFFSETS_TOPIC, TRANSACTIONS_TOPIC]
         .into_iter()
-        .flat_map(|it| partitions_of(cluster, it))
+        .flat_map(|it| cluster.partitions_of(it))
     {
         cluster.model().partitions.set_compacted(id);
     }
@@ -140,14 +137,14 @@ pub(super) async fn run(cluster: &Rc<Cluster>, disks: &Disks, remedy: Remedy) {
     .await;
     until_healthy(cluster, disks, "after the remedy").await;
     within(cluster, "the end of the transaction", ending).await;
-    let left = [partitions_of(cluster, BULK), vec![quiet]].concat();
+    let left = [cluster.partitions_of(BULK), vec![quiet]].concat();
     workload::write(cluster, &left, 1).await;
     until_healthy(cluster, disks, "after the remedy and more records").await;
 }
 
 async fn fill(cluster: &Rc<Cluster>, disks: &Disks, small: &[Node], cause: Cause) {
     let (bulk, least) = (
-        partitions_of(cluster, BULK),
+        cluster.partitions_of(BULK),
         SMALL_DISK_BATCHES * BATCH_BYTES,
     );
     for &node in small {
@@ -209,12 +206,13 @@ async fn restart(cluster: &Rc<Cluster>, nodes: &[Node]) {
     }
     pause(1..200).await;
     nodes.iter().for_each(|node| cluster.start(*node));
-    let started = async {
-        while !cluster.have_all_started() {
-            pause(10..20).await;
-        }
-    };
-    within(cluster, "a start on a full disk", started).await;
+    let have_started = || cluster.have_all_started();
+    within(
+        cluster,
+        "a start on a full disk",
+        poll(10..20, &have_started),
+    )
+    .await;
     cluster.model().count("starts on full disks");
 }
 
@@ -222,12 +220,12 @@ async fn apply(cluster: &Rc<Cluster>, disks: &Disks, remedy: Remedy) {
     let client = &mut Client::new(cluster);
     match remedy {
         Remedy::DeleteTopic => {
-            while !partitions_of(cluster, BULK).is_empty() {
+            while !cluster.partitions_of(BULK).is_empty() {
                 admin::delete(client, BULK).await;
             }
         }
         Remedy::DeleteRecords => {
-            let deletions = partitions_of(cluster, BULK).into_iter().map(async |id| {
+            let deletions = cluster.partitions_of(BULK).into_iter().map(async |id| {
                 let client = &mut Client::new(cluster);
                 let end = || cluster.model().partitions.committed_end(id);
                 while !reader::delete_below(client, id, end()).await {
@@ -240,7 +238,7 @@ async fn apply(cluster: &Rc<Cluster>, disks: &Disks, remedy: Remedy) {
             let (key, value, batches) =
                 pick(&[("retention.bytes", 1, 1), ("retention.ms", 100, 0)]);
             workload::allow_retention(cluster, BULK, batches);
-            for id in partitions_of(cluster, BULK) {
+            for id in cluster.partitions_of(BULK) {
                 cluster.model().partitions.expires_on_full_disks(id);
             }
             set(client, BULK, key, value).await;
@@ -248,8 +246,7 @@ async fn apply(cluster: &Rc<Cluster>, disks: &Disks, remedy: Remedy) {
         Remedy::LargerVolumes => cluster.nodes().for_each(|node| disks.enlarge(node)),
         Remedy::MoreBrokers => {
             for node in cluster.plan.founders..cluster.plan.nodes {
-                cluster.servers[node].is_in_service.set(true);
-                cluster.start(node);
+                cluster.put_in_service(node);
             }
         }
     }

@@ -18,7 +18,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_config::{BrokerConfig, ByteSize};
-use corelog_runtime::sim::NetworkFaults;
 
 use super::clients::inspector::healthy_image;
 use super::cluster::Cluster;
@@ -81,10 +80,7 @@ fn run_seed(seed: u64) -> Result<RunReport, String> {
     let plan = || Plan::finite_disks(story);
     let report = runner::simulate(seed, plan, |cluster| {
         // Behind a TCP window of a few bytes, a follower rightly never joins the ISR.
-        cluster.world.set_weather(NetworkFaults {
-            window: 1 << 30,
-            ..NetworkFaults::FAIR
-        });
+        cluster.set_window(1 << 30);
         Box::pin(runner::run_and_verify(cluster, |it| Box::pin(run(it))))
     });
     report.map_err(|fault| format!("{story:?}: {fault}"))

@@ -17,9 +17,9 @@ use super::super::cluster::Cluster;
 use super::super::model::{ExitKind, PartitionId};
 use super::super::plan::{Node, id_of, node_of, rack_of};
 use super::super::random::{any, draw, once_in, pause, pick, shuffled};
-use super::super::scenarios::within;
+use super::super::waiting::{poll, within};
 use super::disks::Disks;
-use super::workload::{self, BATCH_BYTES, BULK, SEGMENT_BATCHES, partitions_of};
+use super::workload::{self, BATCH_BYTES, BULK, SEGMENT_BATCHES};
 use super::{BALANCE_INTERVAL, DEAD_AFTER, until_healthy};
 
 const REPLICAS: usize = 3;
@@ -83,7 +83,7 @@ async fn grow_through(cluster: &Rc<Cluster>, disks: &Disks, incident: Incident) 
     .await;
     workload::allow_retention(cluster, BULK, RETAINED);
     until_healthy(cluster, disks, "at the beginning").await;
-    let mut partitions = partitions_of(cluster, BULK);
+    let mut partitions = cluster.partitions_of(BULK);
     let small = draw_small_disks(cluster, incident);
     shrink_disks(cluster, disks, &partitions, &small);
     let written = draw(1..RETAINED);
@@ -180,7 +180,7 @@ async fn create_topics(client: &mut Client, verdicts: &Verdicts<'_>) -> Vec<Part
             verdicts.record(topics::grow(client, Target::Any, name).await == Some(ErrorCode::None));
         }
         workload::allow_retention(verdicts.cluster, name, RETAINED);
-        partitions.extend(partitions_of(verdicts.cluster, name));
+        partitions.extend(verdicts.cluster.partitions_of(name));
     }
     partitions
 }
@@ -196,7 +196,7 @@ async fn add_a_replica(cluster: &Rc<Cluster>, partition_id: PartitionId) -> bool
 
 /// Returns the absent nodes, once the controller has had the time to replace them.
 async fn begin_outage(cluster: &Cluster, incident: Incident) -> Vec<Node> {
-    let (one, bulk) = (any(cluster.nodes()).unwrap(), partitions_of(cluster, BULK));
+    let (one, bulk) = (any(cluster.nodes()).unwrap(), cluster.partitions_of(BULK));
     let is_hit =
         |it: &Node| *it == one || incident == Incident::ZoneOutage && rack_of(*it) == rack_of(one);
     let absent = Vec::from_iter(cluster.nodes().filter(is_hit));
@@ -212,13 +212,14 @@ async fn begin_outage(cluster: &Cluster, incident: Incident) -> Vec<Node> {
 }
 
 async fn until_fenced(cluster: &Cluster, node: Node) {
-    let image = || cluster.model().metadata.newest().unwrap();
-    let fenced = async {
-        while image().is_live(id_of(node)) {
-            pause(10..20).await;
-        }
-    };
-    within(cluster, "a dead broker to be fenced", fenced).await;
+    let image = || cluster.image();
+    let is_fenced = || !image().is_live(id_of(node));
+    within(
+        cluster,
+        "a dead broker to be fenced",
+        poll(10..20, &is_fenced),
+    )
+    .await;
 }
 
 /// Checks and counts the controller's responses to requests that place replicas.

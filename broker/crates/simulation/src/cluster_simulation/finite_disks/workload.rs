@@ -14,7 +14,7 @@ use super::super::clients::{admin, committer};
 use super::super::cluster::Cluster;
 use super::super::load::BATCH_OVERHEAD;
 use super::super::model::PartitionId;
-use super::super::scenarios::within;
+use super::super::waiting::within;
 use super::RETENTION_INTERVAL;
 
 /// The topic that takes most of the space.
@@ -46,18 +46,9 @@ pub(super) fn topic(
     }
 }
 
-/// Empty if the topic does not exist.
-pub(super) fn partitions_of(cluster: &Cluster, name: &str) -> Vec<PartitionId> {
-    let image = cluster.model().metadata.newest().unwrap();
-    let topic = image.topic(name).into_iter();
-    topic
-        .flat_map(|topic| topic.indexed_partitions().map(|it| (topic.id, it.0)))
-        .collect()
-}
-
 /// Tells the model that retention must keep only this many batches in each partition.
 pub(super) fn allow_retention(cluster: &Cluster, name: &str, batches: u64) {
-    for partition_id in partitions_of(cluster, name) {
+    for partition_id in cluster.partitions_of(name) {
         cluster
             .model()
             .partitions
@@ -106,7 +97,7 @@ pub(super) async fn write(cluster: &Rc<Cluster>, partitions: &[PartitionId], bat
 
 /// Whether a replica has a whole segment more than `retention.bytes`, which retention is yet to delete.
 fn is_beyond_retention(cluster: &Cluster, partition_id: PartitionId) -> bool {
-    let image = cluster.model().metadata.newest().unwrap();
+    let image = cluster.image();
     let retained = image
         .topic_by_id(partition_id.0)
         .unwrap()

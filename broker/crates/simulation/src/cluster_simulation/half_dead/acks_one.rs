@@ -19,7 +19,7 @@ use super::super::model::PartitionId;
 use super::super::plan::{Node, Plan, id_of, node_of};
 use super::super::random::{pause, pick};
 use super::super::runner::{self, RunReport};
-use super::super::scenarios::within;
+use super::super::waiting::{poll, within};
 use super::super::{catch, faults, run_seeds_with};
 use super::{Kind, set_conditions};
 
@@ -91,15 +91,7 @@ async fn run(cluster: &Rc<Cluster>) {
     pause(3_000..4_000).await;
     let (leader, began) = (load.leader(), now());
     load.begin(story).await;
-    let is_demoted = || {
-        !cluster
-            .model()
-            .metadata
-            .newest()
-            .unwrap()
-            .demotions
-            .is_empty()
-    };
+    let is_demoted = || !cluster.image().demotions.is_empty();
     if story == Story::FullLink {
         while began.elapsed() < Duration::from_secs(12) {
             pause(100..200).await;
@@ -138,12 +130,8 @@ impl Load {
         let (mut client, mut topic) = (Client::new(cluster), admin::topic(TOPIC, 3, 3, &[]));
         topic.configs.clear();
         admin::create(&mut client, UNLIMITED_TRIES, vec![topic]).await;
-        while inspector::healthy_image(cluster).is_err()
-            || cluster.model().metadata.voters().len() < 3
-        {
-            pause(10..20).await;
-        }
-        let image = cluster.model().metadata.newest().unwrap();
+        poll(10..20, &|| inspector::is_complete(cluster)).await;
+        let image = cluster.image();
         let topic = image.topic(TOPIC).unwrap();
         let (index, _) = topic
             .indexed_partitions()
@@ -159,7 +147,7 @@ impl Load {
     }
 
     fn leader(&self) -> Option<Node> {
-        self.cluster.state(self.partition_id)?.leader.map(node_of)
+        self.cluster.leader(self.partition_id)
     }
 
     async fn produce(self: Rc<Self>) {

@@ -11,7 +11,7 @@ use super::super::clients::admin;
 use super::super::clients::client::{Client, UNLIMITED_TRIES};
 use super::super::cluster::Cluster;
 use super::super::plan::{Node, node_of};
-use super::super::scenarios::within;
+use super::super::waiting::within;
 use super::workload::Producer;
 
 /// Bytes a second.
@@ -33,7 +33,7 @@ pub(super) async fn start(cluster: &Rc<Cluster>, replicas: usize, rate: usize) -
         admin::create(&mut client, UNLIMITED_TRIES, vec![topic]),
     )
     .await;
-    let image = cluster.model().metadata.newest().unwrap();
+    let image = cluster.image();
     let topic = image.topic(TOPIC).unwrap();
     let (partition_id, cluster) = ((topic.id, PartitionIndex::new(0)), Rc::clone(cluster));
     let task = spawn(async move {

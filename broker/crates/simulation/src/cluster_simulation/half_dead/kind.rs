@@ -113,7 +113,7 @@ impl Kind {
 
 /// The controller, a coordinator, or any node.
 fn victim(cluster: &Cluster) -> Node {
-    let image = cluster.model().metadata.newest().unwrap();
+    let image = cluster.image();
     let leader = |name: &str| image.topic(name)?.partitions[0].leader.map(node_of);
     let controller = cluster.model().metadata.controller();
     let chosen = pick(&[

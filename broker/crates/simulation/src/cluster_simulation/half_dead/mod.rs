@@ -36,7 +36,7 @@ use super::model::Counts;
 use super::plan::Plan;
 use super::random::{draw, once_in, pause};
 use super::runner::{self, RunReport};
-use super::scenarios::within;
+use super::waiting::within;
 use super::{faults, run_seeds_with};
 use expectation::Expectation;
 use kind::Kind;

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::future::pending;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_metadata::{MetadataImage, PartitionImage};
@@ -130,7 +129,7 @@ impl<'a> Monitor<'a> {
         };
         // There may be an election.
         let blame = self.blame(asked).await.unwrap_or_default();
-        let (image, unaffected) = (self.image(), &self.expectation.unaffected);
+        let (image, unaffected) = (self.cluster.image(), &self.expectation.unaffected);
         if let Err(why) = check_not_blamed(&blame, unaffected) {
             self.fail(why).await;
         }
@@ -191,7 +190,7 @@ impl<'a> Monitor<'a> {
         }
         ensure!(
             self.workload.has_committed_since(transacted_since)
-                || !partitions(&self.image()).all(can_be_served),
+                || !partitions(&self.cluster.image()).all(can_be_served),
             "no transaction commits"
         );
         Ok(())
@@ -238,13 +237,12 @@ impl<'a> Monitor<'a> {
         self.cluster.world.age() - self.began
     }
 
-    fn image(&self) -> Arc<MetadataImage> {
-        self.cluster.model().metadata.newest().unwrap()
-    }
-
     /// Fails the run, with the state of every partition. Never returns.
     async fn fail(&self, mut why: String) {
-        let (image, controller) = (self.image(), self.cluster.model().metadata.controller());
+        let (image, controller) = (
+            self.cluster.image(),
+            self.cluster.model().metadata.controller(),
+        );
         write!(why, "\nthe last controller is {:?}", controller.map(id_of)).unwrap();
         for topic in image.topics() {
             for (index, state) in topic.indexed_partitions() {

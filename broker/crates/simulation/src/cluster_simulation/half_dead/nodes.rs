@@ -14,7 +14,7 @@ use super::super::disk_corruption::{BadDisk, CorruptionScope};
 use super::super::model::ExitKind;
 use super::super::plan::Node;
 use super::super::random::{draw, once_in, pause, pick, shuffled};
-use super::super::scenarios::within;
+use super::super::waiting::within;
 use super::workload::Producer;
 use super::{Expectation, Kind, Workload, bulk_load};
 
@@ -235,8 +235,7 @@ pub(super) async fn corrupt_full_disk(
             disk.lose(path);
         }
     }
-    server.is_in_service.set(true);
-    cluster.start(node);
+    cluster.put_in_service(node);
     Expectation {
         culprits: Vec::new(),
         ends_repairs: true,

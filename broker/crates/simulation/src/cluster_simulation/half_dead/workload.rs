@@ -17,7 +17,7 @@ use super::super::clients::{admin, inspector, reader, transactions};
 use super::super::cluster::Cluster;
 use super::super::model::PartitionId;
 use super::super::random::{any, once_in, pause};
-use super::super::scenarios::within;
+use super::super::waiting::{poll, within};
 use super::Kind;
 
 const TOPIC_NAME_BYTES_MAX: usize = 249;
@@ -60,11 +60,7 @@ impl Workload {
         let (group, topic) = (GROUPS[0], partitions[0].0);
         while !committer::commit(&mut prober, Target::Group(group), group, topic, 0).await {}
         let sequences = transactions::take_over(&mut job).await;
-        while inspector::healthy_image(cluster).is_err()
-            || cluster.model().metadata.voters().len() < 3
-        {
-            pause(10..20).await;
-        }
+        poll(10..20, &|| inspector::is_complete(cluster)).await;
         let state = Rc::new(State {
             cluster: Rc::clone(cluster),
             produces: partitions
@@ -169,7 +165,7 @@ async fn create_topic(cluster: &Cluster, client: &mut Client, kind: Kind) -> Vec
     };
     topic.configs = [("segment.bytes".into(), segment_bytes.to_owned())].into();
     admin::create(client, UNLIMITED_TRIES, vec![topic]).await;
-    let image = cluster.model().metadata.newest().unwrap();
+    let image = cluster.image();
     let topic = image.topic(&name).unwrap();
     topic
         .indexed_partitions()

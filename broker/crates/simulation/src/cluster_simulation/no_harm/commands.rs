@@ -7,7 +7,7 @@ use super::super::clients::{admin, moves, unchecked};
 use super::super::cluster::Cluster;
 use super::super::model::PartitionId;
 use super::super::plan::{Node, node_of};
-use super::super::scenarios::within;
+use super::super::waiting::within;
 
 pub(super) async fn create_topic(
     cluster: &Rc<Cluster>,
@@ -29,7 +29,7 @@ pub(super) async fn create_topic(
         admin::create(&mut client, UNLIMITED_TRIES, vec![topic]),
     )
     .await;
-    let image = cluster.model().metadata.newest().unwrap();
+    let image = cluster.image();
     let topic = image.topic(name).unwrap();
     Vec::from_iter(topic.indexed_partitions().map(|it| (topic.id, it.0)))
 }

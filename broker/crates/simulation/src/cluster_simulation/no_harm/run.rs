@@ -3,13 +3,11 @@
 use std::cell::{OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_config::{LEADER_THROTTLE, PAUSED_UNTIL};
-use corelog_metadata::MetadataImage;
 use corelog_protocol::{Acks, BrokerId};
-use corelog_runtime::{Task, sleep, spawn, timeout};
+use corelog_runtime::{Task, sleep, spawn};
 use futures_util::future::join_all;
 
 use super::super::clients::inspector::healthy_image;
@@ -18,7 +16,7 @@ use super::super::model::{PartitionId, ensure};
 use super::super::plan::{Node, id_of, node_of};
 use super::super::random::pause;
 use super::super::runner::SETTLE_TIMEOUT;
-use super::super::scenarios::within;
+use super::super::waiting::{poll_for, within};
 use super::changes::{Changes, describe, ids};
 use super::commands::{configure_cluster, create_topic, reassign};
 use super::script::{Outage, Step};
@@ -132,7 +130,7 @@ impl Run {
 
     async fn take(&mut self, step: &Step) {
         let (cluster, first) = (&Rc::clone(&self.cluster), self.partitions[0]);
-        let leader = || cluster.machine(node_of(cluster.state(first).unwrap().leader.unwrap()));
+        let leader = || cluster.machine(cluster.leader(first).unwrap());
         self.has_faults |= matches!(
             step,
             Step::SlowLinks(_) | Step::SlowDisk(_) | Step::Leave(..)
@@ -180,7 +178,7 @@ impl Run {
             }
             Step::Throttle => self.begin_throttled_moves().await,
             Step::LiftThrottle => {
-                let image = self.image();
+                let image = self.cluster.image();
                 if image
                     .topic(THROTTLED_TOPIC)
                     .unwrap()
@@ -212,13 +210,7 @@ impl Run {
         for &node in &away {
             match outage {
                 Outage::Crash(exit_kind) => cluster.end(node, exit_kind),
-                Outage::Cut => {
-                    for other in cluster.nodes().filter(|it| !away.contains(it)) {
-                        cluster
-                            .world
-                            .cut(cluster.machine(node), cluster.machine(other));
-                    }
-                }
+                Outage::Cut => cluster.cut(node, cluster.nodes().filter(|it| !away.contains(it))),
             }
         }
         if matches!(outage, Outage::Cut) {
@@ -307,7 +299,7 @@ impl Run {
 
     /// Moves may be under way, so that the next outage can hit them.
     fn check_recovered(&self) -> Result<(), String> {
-        let (image, voters) = (self.image(), self.voters());
+        let (image, voters) = (self.cluster.image(), self.voters());
         ensure!(voters.len() >= REPLICAS, "the voters are {voters:?}");
         for node in self.cluster.nodes() {
             let is_current = self.cluster.model().metadata.applied_by(node) == image.offset;
@@ -392,10 +384,6 @@ impl Run {
         lines.join("\n            ")
     }
 
-    fn image(&self) -> Arc<MetadataImage> {
-        self.cluster.model().metadata.newest().unwrap()
-    }
-
     fn voters(&self) -> Vec<BrokerId> {
         self.cluster
             .model()
@@ -411,13 +399,6 @@ impl Run {
     }
 }
 
-/// Polls `check` until it passes, or else returns its last error.
 async fn until(limit: Duration, check: &dyn Fn() -> Result<(), String>) -> Result<(), String> {
-    let polling = async {
-        while check().is_err() {
-            pause(30..60).await;
-        }
-    };
-    let _ = timeout(limit, polling).await;
-    check().map_err(|fault| format!("after {limit:?}, {fault}"))
+    poll_for(limit, 30..60, check).await
 }

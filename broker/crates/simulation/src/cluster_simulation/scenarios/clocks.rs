@@ -31,7 +31,7 @@ pub(super) async fn a_clock_is_a_month_ahead(cluster: &Rc<Cluster>) {
     fixture.kill(node);
     fixture.start(node).await;
     assert_eq!(hours_ahead(cluster, node), [0, 0]);
-    fixture.isolate(node);
+    cluster.isolate(node);
     pause(3_500..4_000).await;
     assert_eq!(hours_ahead(cluster, node), [0, 0]);
     fixture.heal();
@@ -77,7 +77,7 @@ async fn with_offsets(cluster: &Rc<Cluster>) -> (Fixture, Node) {
     let mut fixture = Fixture::set(cluster, "sync").await;
     write_to_all(&mut fixture).await;
     commit_offset(&mut fixture, 0).await;
-    let image = cluster.model().metadata.newest().unwrap();
+    let image = cluster.image();
     let offsets = (image.topic(OFFSETS_TOPIC).unwrap().id, PartitionIndex::ZERO);
     let coordinator = cluster.state(offsets).unwrap().leader.unwrap();
     (fixture, node_of(coordinator))

@@ -64,8 +64,7 @@ fn refuse_repaired_copies(cluster: &Cluster, node: Node) {
 }
 
 fn has_logged(cluster: &Cluster, node: Node, words: &str) -> bool {
-    let machine = cluster.machine(node).address();
-    cluster.event_log.find(machine, words).is_some()
+    cluster.find_logged(node, words).is_some()
 }
 
 /// If the leader kept its role, no consumer would get past the corrupt batch.
@@ -111,8 +110,7 @@ async fn two_are_quarantined_and_the_third_is_corrupt(cluster: &Rc<Cluster>) {
     }
     flip(cluster, leader, 0);
     for node in [second, third] {
-        cluster.servers[node].is_in_service.set(true);
-        cluster.start(node);
+        cluster.put_in_service(node);
     }
     fixture.write(1).await;
     fixture.until_in_sync(&all).await;
@@ -153,8 +151,7 @@ async fn the_longest_log_ends_in_corruption(cluster: &Rc<Cluster>) {
     let disk = cluster.machine(leader).disk();
     disk.flip_bit(&file, end - 1, 0).unwrap();
     for node in all {
-        cluster.servers[node].is_in_service.set(true);
-        cluster.start(node);
+        cluster.put_in_service(node);
     }
     fixture.until_deposed(leader).await;
     fixture.write(1).await;

@@ -153,7 +153,7 @@ pub(super) async fn the_metadata_is_rolled_back(cluster: &Rc<Cluster>) {
     let mut fixture = Fixture::set(cluster, "sync").await;
     let topic = admin::topic("single", 1, 1, &[]);
     admin::create(&mut fixture.client, UNLIMITED_TRIES, vec![topic]).await;
-    let image = cluster.model().metadata.newest().unwrap();
+    let image = cluster.image();
     fixture.partition_id = (image.topic("single").unwrap().id, PartitionIndex::new(0));
     fixture.write(2).await;
     let is_other = |node: &Node| fixture.state().leader != Some(id_of(*node));
@@ -188,7 +188,7 @@ pub(super) async fn the_metadata_disappears(cluster: &Rc<Cluster>) {
 pub(super) async fn a_bit_flips_in_the_format_of_a_checkpoint(cluster: &Rc<Cluster>) {
     let mut fixture = Fixture::set(cluster, "sync").await;
     let [leader, second, third] = fixture.replicas_leader_first();
-    fixture.cut(leader, [second, third]);
+    cluster.cut(leader, [second, third]);
     fixture.write_acks_one(leader, 1).await;
     fixture.kill(leader);
     let (disk, path) = (

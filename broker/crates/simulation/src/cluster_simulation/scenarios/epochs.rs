@@ -33,14 +33,14 @@ pub(super) async fn three_leaders_in_three_epochs(cluster: &Rc<Cluster>) {
     fixture.kill(third);
     fixture.until_in_sync(&[first, second]).await;
     // Avoid crashes, which would trigger a log comparison that the second would lose.
-    fixture.isolate(second);
+    cluster.isolate(second);
     fixture.write_acks_one(first, 4).await;
     fixture.until_in_sync(&[first]).await;
-    fixture.isolate(first);
+    cluster.isolate(first);
     fixture.reconnect_to_quorum(second);
     fixture.until_deposed(first).await;
     fixture.write_acks_one(second, 1).await;
-    fixture.isolate(second);
+    cluster.isolate(second);
     fixture.reconnect_to_quorum(first);
     fixture.until_deposed(second).await;
     fixture.heal();
@@ -52,7 +52,7 @@ pub(super) async fn three_leaders_in_three_epochs(cluster: &Rc<Cluster>) {
 pub(super) async fn a_diverged_follower_acknowledges_nothing(cluster: &Rc<Cluster>) {
     let mut fixture = Fixture::set(cluster, "sync").await;
     let [leader, second, third] = fixture.replicas_leader_first();
-    fixture.cut(leader, [second]);
+    cluster.cut(leader, [second]);
     fixture.write_acks_one(leader, 5).await;
     fixture.delay(third, second, 50);
     fixture.kill(leader);
@@ -86,7 +86,7 @@ pub(super) async fn retries_across_a_failover(cluster: &Rc<Cluster>) {
     fixture.until_in_sync(&[first, second, third]).await;
 
     let [leader, next, last] = fixture.replicas_leader_first();
-    fixture.isolate(leader);
+    cluster.isolate(leader);
     let cut = Batch::new(&fixture.client, partition_id, Some(&mut sequences), None);
     send(
         &mut fixture.client,

@@ -1,14 +1,11 @@
 //! The fixture for scripted scenarios: one partition with three replicas, a client, and helpers for
 //! faults and waits.
 
-use std::future::pending;
 use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_metadata::PartitionImage;
 use corelog_protocol::{Acks, PartitionIndex};
-use corelog_runtime::timeout;
-use futures_util::future::LocalBoxFuture;
 
 use super::super::clients::client::{Client, Target, UNLIMITED_TRIES};
 use super::super::clients::producer::{self, Batch};
@@ -17,10 +14,10 @@ use super::super::cluster::Cluster;
 use super::super::model::{ExitKind, PartitionId};
 use super::super::plan::{Node, id_of, node_of};
 use super::super::random::pause;
+use super::super::waiting::poll;
+pub(super) use super::super::waiting::within;
 
 const TOPIC: &str = "scene";
-/// Virtual time allowed for each step.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) struct Fixture {
     pub(super) cluster: Rc<Cluster>,
@@ -45,7 +42,7 @@ impl Fixture {
             admin::create(&mut client, UNLIMITED_TRIES, vec![topic]),
         )
         .await;
-        let image = cluster.model().metadata.newest().unwrap();
+        let image = cluster.image();
         let mut fixture = Self {
             cluster: Rc::clone(cluster),
             client,
@@ -121,16 +118,8 @@ impl Fixture {
     }
 
     pub(super) async fn until(&self, what: &str, condition: impl Fn(&PartitionImage) -> bool) {
-        self.poll_state(what, &condition).await;
-    }
-
-    async fn poll_state(&self, what: &str, condition: &dyn Fn(&PartitionImage) -> bool) {
-        within(&self.cluster, what, async {
-            while !condition(&self.state()) {
-                pause(1..3).await;
-            }
-        })
-        .await;
+        let holds = || condition(&self.state());
+        within(&self.cluster, what, poll(1..3, &holds)).await;
     }
 
     pub(super) async fn until_in_sync(&self, nodes: &[Node]) {
@@ -196,56 +185,18 @@ impl Fixture {
         self.cluster.machine(node).resume();
     }
 
-    pub(super) fn cut(&self, node: Node, others: impl IntoIterator<Item = Node>) {
-        let cluster = &self.cluster;
-        for other in others {
-            cluster.log_event(node, format_args!("is cut from {}", id_of(other)));
-            (cluster.world).cut(cluster.machine(node), cluster.machine(other));
-        }
-    }
-
-    /// Partitions the node from all others. Clients still reach it.
-    pub(super) fn isolate(&self, node: Node) {
-        self.cut(node, self.cluster.nodes().filter(|it| *it != node));
-    }
-
     pub(super) fn delay(&self, from: Node, to: Node, millis: u64) {
-        let (cluster, delay) = (&self.cluster, Duration::from_millis(millis));
-        cluster.log_event(from, format_args!("takes {delay:?} to {}", id_of(to)));
-        (cluster.world).delay(cluster.machine(from), cluster.machine(to), delay);
+        (self.cluster).slow_link(from, to, Duration::from_millis(millis));
     }
 
     /// Heals the routes between the node and the dedicated controllers.
     pub(super) fn reconnect_to_quorum(&self, node: Node) {
-        let cluster = &self.cluster;
-        cluster.log_event(node, "reaches the controllers again");
-        for other in cluster.plan.dedicated.clone() {
-            (cluster.world).heal(cluster.machine(node), cluster.machine(other));
-        }
+        self.cluster
+            .reconnect(node, self.cluster.plan.dedicated.clone());
     }
 
     pub(super) fn heal(&self) {
         self.cluster.note("all routes are back");
         self.cluster.world.heal_all();
-    }
-}
-
-/// Runs a step, and fails the run if it times out.
-pub(in super::super) async fn within<T>(
-    cluster: &Cluster,
-    what: &str,
-    step: impl Future<Output = T>,
-) -> T {
-    within_boxed(cluster, what, Box::pin(step)).await
-}
-
-/// Compiled once for each output type, not for each step.
-async fn within_boxed<T>(cluster: &Cluster, what: &str, step: LocalBoxFuture<'_, T>) -> T {
-    match timeout(SETTLE_TIMEOUT, step).await {
-        Ok(output) => output,
-        Err(_) => {
-            cluster.fail(format!("the scenario waits in vain for {what}"));
-            pending().await
-        }
     }
 }

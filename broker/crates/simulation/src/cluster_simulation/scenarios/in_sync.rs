@@ -26,7 +26,7 @@ pub(super) async fn the_last_replica_loses_power(cluster: &Rc<Cluster>) {
 pub(super) async fn the_only_isr_member_crashes(cluster: &Rc<Cluster>) {
     let mut fixture = Fixture::set(cluster, "sync").await;
     let [leader, second, third] = fixture.replicas_leader_first();
-    fixture.cut(leader, [second, third]);
+    cluster.cut(leader, [second, third]);
     fixture.try_write(leader, Acks::All).await;
     fixture.until_in_sync(&[leader]).await;
     fixture.try_write(leader, Acks::All).await;
@@ -40,7 +40,7 @@ pub(super) async fn the_only_isr_member_crashes(cluster: &Rc<Cluster>) {
 pub(super) async fn a_shrink_is_awaited(cluster: &Rc<Cluster>) {
     let mut fixture = Fixture::set(cluster, "sync").await;
     let [leader, second, _] = fixture.replicas_leader_first();
-    fixture.cut(leader, cluster.plan.dedicated.clone().chain([second]));
+    cluster.cut(leader, cluster.plan.dedicated.clone().chain([second]));
     fixture.try_write(leader, Acks::All).await;
     fixture.try_write(leader, Acks::All).await;
     fixture.until_deposed(leader).await;
@@ -57,7 +57,7 @@ pub(super) async fn joining_below_the_minimum(cluster: &Rc<Cluster>) {
     fixture.kill(second);
     fixture.until_in_sync(&[leader]).await;
     fixture.write_acks_one(leader, 2).await;
-    fixture.cut(leader, [third]);
+    cluster.cut(leader, [third]);
     fixture.start(third).await;
     fixture.heal();
     fixture.delay(leader, third, 60);

@@ -49,7 +49,7 @@ pub(super) async fn a_demoted_coordinator_confirms_nothing(cluster: &Rc<Cluster>
     let [mut committer, mut producer] = [(); 2].map(|()| Client::new(cluster));
     (committer.timeout_ms, producer.timeout_ms) = (5_000, 5_000);
 
-    fixture.isolate(coordinator);
+    cluster.isolate(coordinator);
     let waiting = commit(&mut committer, Target::Node(coordinator), GROUP, topic.0, 1);
     let demotion = async {
         fixture.until_deposed(coordinator).await;
@@ -78,7 +78,7 @@ pub(super) async fn a_demoted_coordinator_confirms_nothing(cluster: &Rc<Cluster>
     fixture.write(1).await;
     let leader = fixture.replicas_leader_first()[0];
     let batch = Batch::new(&producer, topic, None, None);
-    fixture.isolate(leader);
+    cluster.isolate(leader);
     let waiting = send(&mut producer, 1, Target::Node(leader), &batch, Acks::All);
     let demotion = async {
         fixture.until_deposed(leader).await;
@@ -109,7 +109,7 @@ pub(super) async fn a_paused_leader_wakes_up(cluster: &Rc<Cluster>) {
     let leader = fixture.replicas_leader_first()[0];
     fixture.list_end(leader).await;
     fixture.pause(leader);
-    fixture.isolate(leader);
+    cluster.isolate(leader);
     let next = fixture.until_deposed(leader).await;
     fixture.write(1).await;
     fixture.list_end(next).await;
@@ -125,7 +125,7 @@ pub(super) async fn a_leader_learns_late_of_its_successor(cluster: &Rc<Cluster>)
     let mut fixture = Fixture::set(cluster, "sync").await;
     let replicas_leader_first = fixture.replicas_leader_first();
     let [leader, second, third] = replicas_leader_first;
-    fixture.cut(
+    cluster.cut(
         leader,
         cluster
             .nodes()
@@ -151,7 +151,7 @@ pub(super) async fn a_coordinator_learns_late_of_its_successor(cluster: &Rc<Clus
     let topic = fixture.partition_id;
     commit_all(&mut fixture, topic, 0..1).await;
     let [coordinator, second, third] = fixture.replicas_leader_first();
-    fixture.cut(coordinator, cluster.plan.dedicated.clone());
+    cluster.cut(coordinator, cluster.plan.dedicated.clone());
     fixture.delay(second, coordinator, 500);
     fixture.delay(third, coordinator, 500);
     let next = Target::Node(fixture.until_deposed(coordinator).await);
@@ -196,7 +196,7 @@ pub(super) async fn a_slow_start_leads_nothing(cluster: &Rc<Cluster>) {
     fixture
         .until("the start to open the partition", is_open)
         .await;
-    fixture.cut(leader, cluster.plan.dedicated.clone());
+    cluster.cut(leader, cluster.plan.dedicated.clone());
     fixture.until_deposed(leader).await;
     fixture.write(1).await;
     fixture.try_write(leader, Acks::Leader).await;

@@ -28,7 +28,6 @@ mod topics;
 use corelog_replica::partition;
 use corelog_runtime::testing::seeds;
 
-pub(super) use self::fixture::within;
 use super::catch;
 use super::plan::Plan;
 use super::runner::{Scenario, run_scenario};

@@ -41,7 +41,7 @@ async fn a_minority_stays_away(cluster: &Rc<Cluster>) {
     let topic = admin::topic("everywhere", 1, all.len(), &[]);
     let created = admin::create(&mut fixture.client, UNLIMITED_TRIES, vec![topic]);
     within(cluster, "a topic", created).await;
-    let image = cluster.model().metadata.newest().unwrap();
+    let image = cluster.image();
     fixture.partition_id.0 = image.topic("everywhere").unwrap().id;
     fixture.write(2).await;
     fixture.until_in_sync(&all).await;
@@ -97,7 +97,6 @@ fn crash(cluster: &Cluster, nodes: &[Node]) {
 async fn restart(cluster: &Rc<Cluster>, nodes: &[Node]) {
     for node in shuffled(nodes.iter().copied()) {
         pause(0..pick(&[5, 300, 1_500])).await;
-        cluster.servers[node].is_in_service.set(true);
-        cluster.start(node);
+        cluster.put_in_service(node);
     }
 }

@@ -21,7 +21,7 @@ pub(super) async fn the_voters_and_then_a_follower_fall_silent(cluster: &Rc<Clus
         .plan
         .dedicated
         .clone()
-        .for_each(|it| fixture.isolate(it));
+        .for_each(|it| cluster.isolate(it));
     within(cluster, "an outdated leader", async {
         while metadata(cluster, leader).await.controller.is_some() {
             pause(50..100).await;
@@ -31,7 +31,7 @@ pub(super) async fn the_voters_and_then_a_follower_fall_silent(cluster: &Rc<Clus
     assert_eq!(leader_named_by(&fixture, leader).await, Some(id_of(leader)));
     assert!(fixture.try_write(leader, Acks::All).await);
 
-    fixture.isolate(lost);
+    cluster.isolate(lost);
     pause(1_200..1_300).await;
     assert_eq!(leader_named_by(&fixture, leader).await, None);
 }

@@ -11,7 +11,7 @@ use super::super::random::pause;
 use super::fixture::{Fixture, within};
 
 fn demoted(cluster: &Cluster) -> Vec<Node> {
-    let image = cluster.model().metadata.newest().unwrap();
+    let image = cluster.image();
     image.demotions.keys().copied().map(node_of).collect()
 }
 

@@ -41,7 +41,7 @@ pub(super) async fn the_controller_is_killed(cluster: &Rc<Cluster>) {
 pub(super) async fn the_controller_alone(cluster: &Rc<Cluster>) {
     let (mut fixture, controller) = led_by_the_controller(cluster).await;
     fixture.list_end(controller).await;
-    fixture.isolate(controller);
+    cluster.isolate(controller);
     // Whichever side gets this request, an acknowledged creation must survive.
     let topic = admin::topic("meanwhile", 1, 1, &[]);
     admin::create(&mut fixture.client, 1, vec![topic]).await;
@@ -66,14 +66,7 @@ pub(super) async fn votes_survive_power_loss(cluster: &Rc<Cluster>) {
         let first = within(cluster, "the topic", async {
             loop {
                 let node = cluster.next_state_change().await;
-                if cluster
-                    .model()
-                    .metadata
-                    .newest()
-                    .unwrap()
-                    .topic(&name)
-                    .is_some()
-                {
+                if cluster.image().topic(&name).is_some() {
                     break node;
                 }
             }
@@ -102,7 +95,7 @@ pub(super) async fn members_change_while_links_break(cluster: &Rc<Cluster>) {
         .find(|it| *it != controller)
         .unwrap();
     fixture.kill(voter);
-    fixture.isolate(third);
+    cluster.isolate(third);
     fixture
         .until("a broker to be fenced", |it| it.in_sync_replicas.len() == 2)
         .await;

@@ -51,7 +51,7 @@ async fn bit_flips_on_a_nearly_full_disk(cluster: &Rc<Cluster>) {
     fixture.stop(follower).await;
     BadDisk::new(cluster, follower, CorruptionScope::Everything)
         .flip(Path::new("journal/start.checkpoint"), 20);
-    fixture.cut(follower, [leader]);
+    cluster.cut(follower, [leader]);
     fixture.start(follower).await;
     let is_quarantined = || bytes_in(cluster, follower, "quarantine") > 0;
     fixture.until("the quarantine", |_| is_quarantined()).await;

@@ -29,7 +29,7 @@ pub(super) async fn followers_start_while_the_leader_cannot_move(cluster: &Rc<Cl
     let fill = async { while fixture.try_write(leader, Acks::Leader).await {} };
     within(cluster, "a full disk", fill).await;
 
-    let image = cluster.model().metadata.newest().unwrap();
+    let image = cluster.image();
     let (topic, partition) = fixture.partition_id;
     let other = ShardId::new(1 - image.shard_of(topic, partition, 2).get());
     moves::move_to_shard(&mut fixture.client, fixture.partition_id, other).await;

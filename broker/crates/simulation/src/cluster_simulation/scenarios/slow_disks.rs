@@ -13,7 +13,6 @@ use super::super::random::{pause, pick};
 use super::super::runner::simulate;
 use super::fixture::Fixture;
 use super::passing;
-use crate::observer;
 
 /// The default timeouts.
 fn plan() -> Plan {
@@ -77,15 +76,13 @@ async fn the_controller_dies_and_returns(cluster: &Rc<Cluster>) {
     };
     let limit = Duration::from_secs(8) + fsync * 15;
     until(cluster, limit, "failover", is_replaced).await;
-    cluster.servers[old].is_in_service.set(true);
-    cluster.start(old);
+    cluster.put_in_service(old);
     let is_back = || fixture.state().in_sync_replicas.len() == 3;
     until(cluster, limit * 6, "return to the ISR", is_back).await;
 }
 
 async fn form(cluster: &Rc<Cluster>) {
-    let observed = Rc::clone(cluster);
-    let _watching = observer::watch(move |event| observed.observe(event));
+    let _watching = cluster.watch();
     let fsync = Duration::from_millis(pick(&[600, 1_500, 4_000]));
     set_fsyncs(cluster, fsync);
     cluster.nodes().for_each(|node| cluster.start(node));

@@ -12,8 +12,7 @@ use std::time::Duration;
 use corelog_config::BrokerConfig;
 use corelog_metadata::{BalanceRule, MetadataImage};
 use corelog_protocol::PartitionIndex;
-use corelog_runtime::sim::NetworkFaults;
-use corelog_runtime::{spawn, timeout};
+use corelog_runtime::spawn;
 
 use super::bit_rot::BitRot;
 use super::clients::client::{Client, UNLIMITED_TRIES};
@@ -23,6 +22,7 @@ use super::model::{ExitKind, PartitionId};
 use super::plan::{Node, Plan, node_of};
 use super::random::{any, draw, once_in, pause, pick, shuffled};
 use super::runner::{self, RunReport, SETTLE_TIMEOUT};
+use super::waiting::poll_for;
 
 const TOPIC: &str = "lasting-sync";
 const PINNED_NODES: [Node; 3] = [0, 1, 2];
@@ -68,10 +68,7 @@ fn a_cluster_looks_after_itself() {
 fn run_seed(seed: u64) -> Result<RunReport, String> {
     runner::simulate(seed, Plan::self_care, |cluster| {
         // Behind a TCP window of a few bytes, a follower rightly never joins the ISR.
-        cluster.world.set_weather(NetworkFaults {
-            window: 1 << 30,
-            ..NetworkFaults::FAIR
-        });
+        cluster.set_window(1 << 30);
         Box::pin(runner::run_and_verify(cluster, |it| Box::pin(run(it))))
     })
 }
@@ -121,7 +118,7 @@ async fn create_topics(cluster: &Rc<Cluster>, fewest_replicas: usize) -> Partiti
     ];
     let creation = async {
         admin::create(&mut client, UNLIMITED_TRIES, topics).await;
-        let image = cluster.model().metadata.newest().unwrap();
+        let image = cluster.image();
         let pinned = (image.topic(TOPIC).unwrap().id, PartitionIndex::ZERO);
         while !cluster.state(pinned).unwrap().placement.is_pinned {
             moves::reassign(&mut client, pinned, Some(PINNED_NODES.into())).await;
@@ -129,7 +126,7 @@ async fn create_topics(cluster: &Rc<Cluster>, fewest_replicas: usize) -> Partiti
         }
         pinned
     };
-    super::scenarios::within(cluster, "the topics", creation).await
+    super::waiting::within(cluster, "the topics", creation).await
 }
 
 fn draw_incidents(plan: &Plan) -> Vec<Incident> {
@@ -169,8 +166,7 @@ async fn cause(
     let crash = pick(&[ExitKind::Kill, ExitKind::PowerCut]);
     match (incident, victim) {
         (Incident::Join(node), _) => {
-            cluster.servers[node].is_in_service.set(true);
-            cluster.start(node);
+            cluster.put_in_service(node);
         }
         (Incident::BitFlips, _) => {
             let copies = 2 + usize::from(later.contains(&Incident::Death));
@@ -204,7 +200,7 @@ async fn cause(
 /// replicas of one are hit at once, since a replica may have no checkpoint yet.
 async fn flip_bits(cluster: &Cluster, rot: &mut BitRot, copies: usize) {
     for _ in 0..FLIP_ROUNDS_MAX {
-        let (image, mut is_done) = (cluster.model().metadata.newest().unwrap(), false);
+        let (image, mut is_done) = (cluster.image(), false);
         for topic in image.topics() {
             for (index, state) in topic.indexed_partitions() {
                 let in_sync = state.in_sync_replicas.iter();
@@ -224,19 +220,13 @@ async fn flip_bits(cluster: &Cluster, rot: &mut BitRot, copies: usize) {
 /// Keeps an outage apart from a death. Together they may take all of an ISR, and the partition then
 /// rightly waits for an operator.
 async fn until_all_is_in_sync(cluster: &Cluster) {
-    let in_sync = async {
-        while clients::inspector::healthy_image(cluster).is_err() {
-            pause(10..20).await;
-        }
-    };
-    if timeout(SETTLE_TIMEOUT, in_sync).await.is_err() {
-        cluster.check(clients::inspector::healthy_image(cluster).map(drop));
-    }
+    let check = || clients::inspector::healthy_image(cluster).map(drop);
+    cluster.check(poll_for(SETTLE_TIMEOUT, 10..20, &check).await);
 }
 
 /// Counts the controller's moves, and checks what no move may do.
 async fn watch_moves(cluster: Rc<Cluster>, pinned: PartitionId) {
-    let newest = || cluster.model().metadata.newest().unwrap();
+    let newest = || cluster.image();
     let mut before = newest();
     loop {
         cluster.next_state_change().await;

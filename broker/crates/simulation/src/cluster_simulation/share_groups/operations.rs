@@ -17,7 +17,7 @@ use super::super::clients::{moves, share};
 use super::super::cluster::Cluster;
 use super::super::plan::{Node, Plan, id_of, node_of};
 use super::super::random::{pause, pick};
-use super::super::scenarios::within;
+use super::super::waiting::within;
 use super::super::{run_seeds_with, runner};
 use super::connection::ShareConnection;
 use super::member;

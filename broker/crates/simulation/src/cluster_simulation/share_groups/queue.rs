@@ -18,7 +18,7 @@ use super::super::faults;
 use super::super::model::{FetchedRecord, PartitionId, TransactionStatus, key_of};
 use super::super::plan::Node;
 use super::super::random::{draw, pause};
-use super::super::scenarios::within;
+use super::super::waiting::within;
 use super::member;
 use super::model::{Reset, ShareModel};
 use super::settings::{DEAD_LETTERS, JOBS, OTHER_JOBS, ShareSettings, Special};

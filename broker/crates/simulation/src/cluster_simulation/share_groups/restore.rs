@@ -12,7 +12,7 @@ use super::super::cluster::Cluster;
 use super::super::model::ExitKind;
 use super::super::plan::Plan;
 use super::super::random::pause;
-use super::super::scenarios::within;
+use super::super::waiting::within;
 use super::super::{run_seeds_with, runner, tiered};
 use super::connection::{
     AcknowledgeType, Acknowledgements, Fetch, RecordId, Request, ShareConnection,

@@ -20,7 +20,7 @@ use super::super::model::{ExitKind, PartitionId};
 use super::super::plan::{Node, Plan, id_of, node_of};
 use super::super::random::pause;
 use super::super::runner::run_scenario;
-use super::super::scenarios::within;
+use super::super::waiting::within;
 use super::super::{catch, run_seeds_with};
 use super::connection::AcknowledgeType::{self, Accept, Reject, Release, Renew};
 use super::connection::{Acknowledgements, Fetch, Request};

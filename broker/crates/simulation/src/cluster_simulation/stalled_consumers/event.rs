@@ -116,8 +116,7 @@ impl Event {
             Self::Corruption => flip_a_bit(topic).await,
             Self::Repair => {
                 flip_a_bit(topic).await;
-                let machine = cluster.machine(leader).address();
-                let repair = || cluster.event_log.find(machine, "repaired the corrupt");
+                let repair = || cluster.find_logged(leader, "repaired the corrupt");
                 until(&cluster, "the repair", &|| repair().is_some()).await;
             }
             Self::Compaction => topic.compact().await,
@@ -147,11 +146,7 @@ impl Event {
 /// The follower has been down since before the first record.
 async fn elect_uncleanly(topic: &mut Topic) {
     let (cluster, leader, follower) = (Rc::clone(&topic.cluster), topic.leader(), topic.follower());
-    for other in cluster.nodes().filter(|it| *it != leader) {
-        cluster
-            .world
-            .cut(cluster.machine(leader), cluster.machine(other));
-    }
+    cluster.isolate(leader);
     cluster.start(follower);
     until(&cluster, "an unclean election", &|| {
         topic.state().leader == Some(id_of(follower))

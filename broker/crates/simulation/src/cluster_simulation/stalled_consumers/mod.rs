@@ -16,7 +16,6 @@ use corelog_objects::SimulatedStore;
 use corelog_protocol::ProducerEpoch;
 use corelog_replica::partition;
 use corelog_runtime::random_u64;
-use corelog_runtime::sim::NetworkFaults;
 use corelog_shard::observer::{ObservedEvent as ShardEvent, watch};
 use corelog_tiering::Limits;
 use futures_util::future::join_all;
@@ -24,10 +23,10 @@ use futures_util::future::join_all;
 use super::cluster::Cluster;
 use super::overrides::Overrides;
 use super::plan::Plan;
-use super::random::{draw, pause, pick};
+use super::random::{draw, pick};
 use super::runner::{self, RunReport};
-use super::scenarios::within;
 use super::store_setup::StoreSetup;
+use super::waiting::{poll, within};
 use super::{caught, run_seeds_with};
 use crate::observer::ObservedEvent;
 use consumer::{Reference, StalledConsumer};
@@ -75,11 +74,11 @@ async fn stall(cluster: &Rc<Cluster>, event: Event) {
     let reference = within(cluster, "all records", Reference::read(&topic)).await;
     let metric = |name| cluster.metric(reference.node, name);
 
-    set_window(cluster, pick(&[16 << 10, 100 << 10]));
+    cluster.set_window(pick(&[16 << 10, 100 << 10]));
     let consumers =
         join_all((0..draw(2..6)).map(|_| StalledConsumer::connect(cluster, &reference)));
     let mut consumers = consumers.await;
-    set_window(cluster, WIDE_WINDOW);
+    cluster.set_window(WIDE_WINDOW);
     let stalls = join_all(consumers.iter_mut().map(StalledConsumer::stall));
     within(cluster, "the first bytes", stalls).await;
     until(cluster, "free fetch memory", &|| {
@@ -100,7 +99,7 @@ async fn stall(cluster: &Rc<Cluster>, event: Event) {
 }
 
 async fn start(cluster: &Rc<Cluster>) {
-    set_window(cluster, WIDE_WINDOW);
+    cluster.set_window(WIDE_WINDOW);
     cluster.overrides.set(Some(Overrides {
         first_epoch: ProducerEpoch::new(0),
         group_session_timeout: Duration::from_secs(10),
@@ -121,19 +120,6 @@ async fn start(cluster: &Rc<Cluster>) {
     until(cluster, "a cluster", &|| cluster.have_all_started()).await;
 }
 
-/// Applies to new connections.
-fn set_window(cluster: &Cluster, window: usize) {
-    cluster.world.set_weather(NetworkFaults {
-        window,
-        ..NetworkFaults::FAIR
-    });
-}
-
 async fn until(cluster: &Cluster, what: &str, condition: &dyn Fn() -> bool) {
-    within(cluster, what, async {
-        while !condition() {
-            pause(20..80).await;
-        }
-    })
-    .await;
+    within(cluster, what, poll(20..80, condition)).await;
 }

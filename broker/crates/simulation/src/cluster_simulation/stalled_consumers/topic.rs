@@ -14,7 +14,7 @@ use super::super::cluster::Cluster;
 use super::super::model::PartitionId;
 use super::super::plan::{Node, node_of};
 use super::super::random::{draw, pick};
-use super::super::scenarios::within;
+use super::super::waiting::within;
 use super::until;
 
 pub(super) const NAME: &str = "stalled";
@@ -47,7 +47,7 @@ impl Topic {
             admin::create(&mut client, UNLIMITED_TRIES, vec![new]),
         )
         .await;
-        let image = cluster.model().metadata.newest().unwrap();
+        let image = cluster.image();
         let id = image.topic(NAME).unwrap().id;
         let mut sizes = Vec::new();
         while 2 * sizes.iter().sum::<usize>() <= SEGMENT_BYTES {

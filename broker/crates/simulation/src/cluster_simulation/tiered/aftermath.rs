@@ -12,7 +12,6 @@ use corelog_backup::{ClusterStore, snapshot_of};
 use corelog_metadata::MetadataImage;
 use corelog_protocol::{Offset, PartitionIndex, TopicId};
 use corelog_remote::{ClusterPrefix, LogId, ObjectList, ObjectName, RemoteObject};
-use corelog_runtime::sim::unmetered;
 use corelog_runtime::timeout;
 use futures_util::future::select;
 
@@ -24,9 +23,8 @@ use super::super::model::{ExitKind, FetchedRecord, PartitionId, ensure};
 use super::super::plan::Plan;
 use super::super::random::{once_in, pause};
 use super::super::runner::SETTLE_TIMEOUT;
-use super::super::scenarios::within;
+use super::super::waiting::within;
 use super::{PASSING, store_of};
-use crate::observer;
 
 /// What the old cluster had when it was lost.
 struct Before {
@@ -37,8 +35,7 @@ struct Before {
 }
 
 pub(super) async fn check(cluster: &Rc<Cluster>) {
-    let observed = Rc::clone(cluster);
-    let watching = observer::watch(move |event| unmetered(|| observed.observe(event)));
+    let watching = cluster.watch();
     let before = come_to_rest(cluster).await;
     for node in Vec::from_iter(cluster.nodes()) {
         cluster.servers[node].is_in_service.set(false);
@@ -55,8 +52,7 @@ pub(super) async fn check(cluster: &Rc<Cluster>) {
     new.store
         .get_or_init(|| cluster.store.get().unwrap().share());
     cluster.note("a new cluster starts");
-    let observed = Rc::clone(&new);
-    let _watching = observer::watch(move |event| unmetered(|| observed.observe(event)));
+    let _watching = new.watch();
     new.nodes().for_each(|node| new.start(node));
     let restored = async {
         let checked = within(
@@ -79,7 +75,7 @@ fn source_of(cluster: &Cluster, image: &MetadataImage) -> ClusterStore {
 }
 
 async fn come_to_rest(cluster: &Rc<Cluster>) -> Before {
-    let newest = || cluster.model().metadata.newest().unwrap();
+    let newest = || cluster.image();
     let (mut client, waits_for) = (Client::new(cluster), RefCell::new(String::new()));
     let resting = async {
         waits_for.replace("a topic is not deleted, or records and offsets are not read".to_owned());

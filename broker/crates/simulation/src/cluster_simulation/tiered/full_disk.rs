@@ -12,9 +12,8 @@ use super::super::clients::{admin, tiered};
 use super::super::cluster::Cluster;
 use super::super::model::{ExitKind, PartitionId};
 use super::super::plan::Plan;
-use super::super::random::pause;
 use super::super::runner::{self, Scenario};
-use super::super::scenarios::within;
+use super::super::waiting::{poll, within};
 use super::{add_store, store_of};
 
 /// Scenario: the store returns, and one segment becomes a hundred objects. The metadata must
@@ -92,7 +91,7 @@ async fn create(
         .configs
         .push(("segment.bytes".into(), segment_bytes.into()));
     admin::create(&mut Client::new(cluster), UNLIMITED_TRIES, vec![topic]).await;
-    let image = cluster.model().metadata.newest().unwrap();
+    let image = cluster.image();
     let id = (image.topic("lasting").unwrap().id, PartitionIndex::ZERO);
     until(|| range(cluster, id).is_some()).await;
     id
@@ -121,7 +120,5 @@ fn range(cluster: &Cluster, (topic, index): PartitionId) -> Option<RemoteRange> 
 }
 
 async fn until(condition: impl Fn() -> bool) {
-    while !condition() {
-        pause(5..10).await;
-    }
+    poll(5..10, &condition).await;
 }

@@ -27,8 +27,8 @@ use super::cluster::Cluster;
 use super::plan::Plan;
 use super::random::{draw, once_in, pause, pick};
 use super::runner::{self, RunReport};
-use super::scenarios::within;
 use super::store_setup::StoreSetup;
+use super::waiting::within;
 use super::{caught, faults};
 
 /// The topic that is deleted in the end.

@@ -11,7 +11,7 @@ use super::store_of;
 
 /// Runs until it is dropped.
 pub(super) async fn watch(cluster: Rc<Cluster>) {
-    let newest = || cluster.model().metadata.newest().unwrap();
+    let newest = || cluster.image();
     let mut before = newest();
     loop {
         cluster.next_state_change().await;

@@ -16,12 +16,12 @@ use super::super::clients::producer::{self, Batch};
 use super::super::clients::{admin, moves, reader, tiered, transactions};
 use super::super::cluster::Cluster;
 use super::super::model::PartitionId;
-use super::super::plan::{Plan, id_of, node_of};
+use super::super::plan::{Plan, id_of};
 use super::super::progress::LastingFault;
 use super::super::random::pause;
 use super::super::runner::{self, RunReport, Scenario};
-use super::super::scenarios::within;
 use super::super::store_setup::first_call;
+use super::super::waiting::within;
 use super::super::{CANARY_SEEDS, catch, caught};
 use super::{add_store, recorded, store_of};
 
@@ -64,13 +64,13 @@ async fn add_replica_during_move(cluster: &Rc<Cluster>) {
     let client = &mut Client::new(cluster);
     let topics = vec![tiered::topic("lasting", 1, 1, &[])];
     admin::create(client, UNLIMITED_TRIES, topics).await;
-    let image = cluster.model().metadata.newest().unwrap();
+    let image = cluster.image();
     let id = (image.topic("lasting").unwrap().id, PartitionIndex::ZERO);
     abort(cluster, client, id, &[6_000; 7]).await;
     until_all_is_remote(cluster, id).await;
     producer::produce(client, id, None, None).await;
 
-    let leader = node_of(cluster.state(id).unwrap().leader.unwrap());
+    let leader = cluster.leader(id).unwrap();
     LastingFault::FullDisk.begin(cluster, leader);
     let other = ShardId::new(1 - image.shard_of(id.0, id.1, 2).get());
     moves::move_to_shard(client, id, other).await;
@@ -89,7 +89,7 @@ async fn abort_in_small_objects(cluster: &Rc<Cluster>) {
         vec![tiered::topic("lasting", 1, 1, &[])],
     )
     .await;
-    let image = cluster.model().metadata.newest().unwrap();
+    let image = cluster.image();
     let id = (image.topic("lasting").unwrap().id, PartitionIndex::ZERO);
     for _ in 0..12 {
         abort(cluster, client, id, &[20]).await;
@@ -108,10 +108,10 @@ async fn propose_late(cluster: &Rc<Cluster>) {
     admin::create(client, UNLIMITED_TRIES, topics).await;
     pause(1_000..1_001).await;
     let _watching = spawn(recorded::watch(Rc::clone(cluster)));
-    let image = cluster.model().metadata.newest().unwrap();
+    let image = cluster.image();
     let controller = cluster.model().metadata.controller();
     let topic = image.topic("lasting").unwrap();
-    let leader_of = |id| cluster.state(id).unwrap().leader.map(node_of);
+    let leader_of = |id| cluster.leader(id);
     let mut ids = topic
         .indexed_partitions()
         .map(|(index, _)| (topic.id, index));
@@ -119,11 +119,7 @@ async fn propose_late(cluster: &Rc<Cluster>) {
     let leader = leader_of(id).unwrap();
 
     producer::produce(client, id, None, None).await;
-    for node in cluster.nodes().filter(|it| *it != leader) {
-        cluster
-            .world
-            .cut(cluster.machine(leader), cluster.machine(node));
-    }
+    cluster.isolate(leader);
     while leader_of(id) == Some(leader) {
         pause(1..2).await;
     }
@@ -153,14 +149,7 @@ async fn script(cluster: &Rc<Cluster>) {
         vec![tiered::topic("lasting", 1, 1, &[])],
     )
     .await;
-    let topic = cluster
-        .model()
-        .metadata
-        .newest()
-        .unwrap()
-        .topic("lasting")
-        .unwrap()
-        .id;
+    let topic = cluster.image().topic("lasting").unwrap().id;
     let id = (topic, PartitionIndex::ZERO);
     let _watching = spawn(recorded::watch(Rc::clone(cluster)));
     let mut sequences = producer::new_producer(client).await;
@@ -179,7 +168,7 @@ async fn script(cluster: &Rc<Cluster>) {
 
     cluster.note("the store refuses all calls, and a disk fills");
     store.change_faults(|it| it.denies = true);
-    let leader = node_of(cluster.state(id).unwrap().leader.unwrap());
+    let leader = cluster.leader(id).unwrap();
     let disk = cluster.machine(leader).disk();
     producer::produce(client, id, None, None).await;
     disk.set_capacity(Some(disk.used_bytes() * 100 / 80));

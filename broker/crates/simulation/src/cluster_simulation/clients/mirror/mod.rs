@@ -106,7 +106,7 @@ impl Mirrors {
     }
 
     fn partitions(&self) -> Vec<PartitionId> {
-        let image = self.cluster.model().metadata.newest().unwrap();
+        let image = self.cluster.image();
         let topics = self.topics.iter().map(|id| image.topic_by_id(*id).unwrap());
         topics
             .flat_map(|it| it.indexed_partitions().map(|(index, _)| (it.id, index)))
@@ -118,7 +118,7 @@ impl Mirrors {
     }
 
     fn image_of(&self, id: TopicId) -> Arc<TopicImage> {
-        let image = self.cluster.model().metadata.newest().unwrap();
+        let image = self.cluster.image();
         Arc::clone(image.topic_by_id(id).unwrap())
     }
 

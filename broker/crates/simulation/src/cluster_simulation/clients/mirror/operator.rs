@@ -29,7 +29,7 @@ pub(super) async fn run(mirrors: Rc<Mirrors>, mut client: Client) {
                 "promotions under faults",
             ),
             1 => {
-                let image = mirrors.cluster.model().metadata.newest().unwrap();
+                let image = mirrors.cluster.image();
                 let name = &image.topic_by_id(id.0).unwrap().name;
                 let request = creation(vec![admin::topic(name, 2, 1, &[])]);
                 (
