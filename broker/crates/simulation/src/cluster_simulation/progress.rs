@@ -13,11 +13,11 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_protocol::{Acks, PartitionIndex, TopicId};
+use corelog_protocol::{PartitionIndex, TopicId};
 use corelog_runtime::{BLOCK, now, spawn, timeout};
 use futures_util::future::{join, join_all};
 
-use super::clients::client::{Client, Target, UNLIMITED_TRIES};
+use super::clients::client::{Client, Target};
 use super::clients::producer::{self, Batch, Sequences};
 use super::clients::{admin, inspector, reader};
 use super::cluster::Cluster;
@@ -200,13 +200,13 @@ impl Producers {
     pub(super) async fn start(cluster: &Rc<Cluster>, load: Load) -> Self {
         cluster.note(format_args!("{load:?}"));
         cluster.load.set(Some(load));
-        let mut topic = admin::topic(TOPIC, load.partitions as i32, 3, &[]);
-        let bytes = (load.value_bytes + BATCH_OVERHEAD).max(16 << 10);
-        let configs =
-            ["segment.bytes", "max.message.bytes"].map(|key| (key.into(), bytes.to_string()));
-        topic.configs = configs.into();
+        let bytes = (load.value_bytes + BATCH_OVERHEAD)
+            .max(16 << 10)
+            .to_string();
+        let configs = [("segment.bytes", &*bytes), ("max.message.bytes", &*bytes)];
+        let topic = admin::plain_topic(TOPIC, load.partitions as i32, 3, &configs);
         let producers = within(cluster, "a topic and its producers", async {
-            admin::create(&mut Client::new(cluster), UNLIMITED_TRIES, vec![topic]).await;
+            admin::set_up(&mut Client::new(cluster), vec![topic]).await;
             poll(5..10, &|| inspector::is_complete(cluster)).await;
             let producers = (0..load.connections).map(async |_| {
                 let mut client = Client::new(cluster);
@@ -290,8 +290,7 @@ impl Producers {
                     None,
                     [load.value_bytes],
                 );
-                let target = Target::Leader(partition_id);
-                let send = producer::send(client, UNLIMITED_TRIES, target, &batch, Acks::All);
+                let send = producer::deliver(client, &batch);
                 let allowed = deadline.duration_since(now()).max(LATE_BATCH_TIMEOUT);
                 if !matches!(timeout(allowed, send).await, Ok(true)) {
                     pending.borrow_mut().insert((index, number));

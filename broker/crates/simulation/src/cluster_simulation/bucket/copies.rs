@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use corelog_protocol::native::TopicSelector;
 use corelog_protocol::{LeaderEpoch, Offset};
 use corelog_remote::ObjectName;
 use corelog_runtime::{Task, spawn};
@@ -329,7 +330,8 @@ async fn do_anything(site: &Rc<Site>, has_lease: bool) {
                 site.note("deletes the topic");
                 let deleted = async {
                     while !site.partitions().is_empty() {
-                        unchecked::delete_topic(&mut client, TOPIC).await;
+                        unchecked::delete_topic(&mut client, 1, TopicSelector::Name(TOPIC.into()))
+                            .await;
                     }
                 };
                 site.within("the deletion of the topic", Box::pin(deleted))

@@ -1,16 +1,20 @@
 //! The admin client. Creates permanent topics of every durability, and temporary ones that it
 //! alters and deletes.
 
+use std::rc::Rc;
+
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::{
     AlterTopic, AlterTopicConfigsRequest, AlterTopicConfigsResponse, ConfigChange,
     CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
-    DeleteTopicsRequest, DeleteTopicsResponse, MorePartitions, NewTopic, TopicSelector,
+    MorePartitions, NewTopic, TopicSelector,
 };
 
-use super::super::model::Change;
+use super::super::model::{Change, PartitionId};
 use super::super::random::{draw, once_in, pause, pick};
+use super::super::waiting::within;
 use super::client::{Client, TIMEOUT_MS, Target, UNLIMITED_TRIES};
+use super::unchecked;
 
 /// The name prefix of topics that are never deleted or compacted, and do not allow unclean
 /// elections.
@@ -26,21 +30,37 @@ pub(crate) const COMPACTED: [(&str, &str); 3] = [
     ("segment.ms", "300"),
 ];
 
+/// A topic whose segments are so small that they roll during a run.
 pub(crate) fn topic(
     name: &str,
     partitions: i32,
     replicas: usize,
     configs: &[(&str, &str)],
 ) -> NewTopic {
-    let configs = configs.iter().chain(&[("segment.bytes", "16384")]);
+    let configs = [configs, &[("segment.bytes", "16384")]].concat();
+    plain_topic(name, partitions, replicas, &configs)
+}
+
+/// A topic with no other settings than these.
+pub(crate) fn plain_topic(
+    name: &str,
+    partitions: i32,
+    replicas: usize,
+    configs: &[(&str, &str)],
+) -> NewTopic {
     NewTopic {
         name: name.to_owned(),
         partitions: Some(partitions),
         replication_factor: Some(replicas as i16),
-        configs: configs
-            .map(|&(key, value)| (key.into(), value.into()))
-            .collect(),
+        configs: Vec::from_iter(configs.iter().map(|it| (it.0.into(), it.1.into()))),
     }
+}
+
+/// Creates the topics as a step of a scenario, and returns the partitions of the first.
+pub(crate) async fn set_up(client: &mut Client, topics: Vec<NewTopic>) -> Vec<PartitionId> {
+    let (cluster, first) = (Rc::clone(&client.cluster), topics[0].name.clone());
+    within(&cluster, "a topic", create(client, UNLIMITED_TRIES, topics)).await;
+    cluster.partitions_of(&first)
 }
 
 /// Creates the permanent topics, with six to nine partitions in total.
@@ -177,14 +197,10 @@ async fn grow(client: &mut Client, name: &str) {
 }
 
 pub(crate) async fn delete(client: &mut Client, name: &str) {
-    let request = DeleteTopicsRequest {
-        timeout_ms: TIMEOUT_MS,
-        topics: vec![TopicSelector::Name(name.to_owned())],
-    };
     client.cluster.model().metadata.may_be_deleted(name);
-    let error_of = |it: &DeleteTopicsResponse| it.topics[0].error;
-    if let Some(response) = client.call(2, (Target::Any, &request, &[]), error_of).await
-        && client.expect("the deletion of a topic", error_of(&response.message), &[])
+    let topic = TopicSelector::Name(name.to_owned());
+    if let Some(error) = unchecked::delete_topic(client, 2, topic).await
+        && client.expect("the deletion of a topic", error, &[])
     {
         record_response(client, name, Change::Deleted);
     }

@@ -109,14 +109,8 @@ pub(crate) async fn produce(
         1
     };
     let batch = Batch::new(client, partition_id, sequences, transaction);
-    send(
-        client,
-        tries,
-        Target::Leader(partition_id),
-        &batch,
-        Acks::All,
-    )
-    .await
+    let target = Target::Leader(partition_id);
+    send(client, tries, target, &batch, Acks::All).await
 }
 
 impl Batch {
@@ -185,6 +179,13 @@ impl Batch {
             length: self.bytes.len() as u32,
         }
     }
+}
+
+/// Sends the batch to its leader with acks=all, until it gets a definite response. Returns whether
+/// that acknowledges it.
+pub(crate) async fn deliver(client: &mut Client, batch: &Batch) -> bool {
+    let target = Target::Leader(batch.partition_id);
+    send(client, UNLIMITED_TRIES, target, batch, Acks::All).await
 }
 
 /// Returns whether the batch was acknowledged.

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use corelog_protocol::native::{
-    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsResponse, FetchPartitionResponse,
-    FetchRequest, FetchResponse, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse,
+    FetchPartitionResponse, FetchRequest, FetchResponse, ListOffsetsPartition, ListOffsetsRequest,
+    ListOffsetsResponse,
 };
 use corelog_protocol::{
-    DeleteUntil, ErrorCode, FetchPartition, IsolationLevel, Offset, OffsetQuery, TransactionOutcome,
+    ErrorCode, FetchPartition, IsolationLevel, Offset, OffsetQuery, TransactionOutcome,
 };
 
 use super::super::cluster::Cluster;
@@ -19,8 +19,9 @@ use super::super::model::{
 use super::super::plan::{id_of, node_of};
 use super::super::random::{any, draw, once_in, pause, pick};
 use super::admin::LASTING;
-use super::client::{Client, TIMEOUT_MS, Target};
+use super::client::{Client, Target};
 use super::log::Log;
+use super::unchecked;
 
 pub(crate) async fn run(mut client: Client) {
     let mut positions: BTreeMap<PartitionId, Offset> = BTreeMap::new();
@@ -172,6 +173,18 @@ pub(super) fn request_for(
     }
 }
 
+pub(super) fn list_request(partition_id: PartitionId, query: OffsetQuery) -> ListOffsetsRequest {
+    ListOffsetsRequest {
+        isolation: IsolationLevel::ReadUncommitted,
+        partitions: vec![ListOffsetsPartition {
+            topic_id: partition_id.0,
+            partition: partition_id.1,
+            leader_epoch: None,
+            query,
+        }],
+    }
+}
+
 /// Classifies a transactional record as a `read_committed` consumer would. It is aborted if the
 /// response lists an aborted transaction of its producer that began at or before it, with no abort
 /// marker in between.
@@ -209,15 +222,7 @@ pub(crate) async fn list_end(
     target: Target,
     partition_id: PartitionId,
 ) -> bool {
-    let request = ListOffsetsRequest {
-        isolation: IsolationLevel::ReadUncommitted,
-        partitions: vec![ListOffsetsPartition {
-            topic_id: partition_id.0,
-            partition: partition_id.1,
-            leader_epoch: None,
-            query: OffsetQuery::Latest,
-        }],
-    };
+    let request = list_request(partition_id, OffsetQuery::Latest);
     let context = client.cluster.model().request_context(partition_id);
     let error_of = |it: &ListOffsetsResponse| it.partitions[0].error;
     let Some(response) = client.call(tries, (target, &request, &[]), error_of).await else {
@@ -257,23 +262,11 @@ pub(crate) async fn delete_below(
         .model()
         .partitions
         .may_be_deleted(partition_id, below);
-    let request = DeleteRecordsRequest {
-        timeout_ms: TIMEOUT_MS,
-        partitions: vec![DeleteRecordsPartition {
-            topic_id: partition_id.0,
-            partition: partition_id.1,
-            leader_epoch: None,
-            until: DeleteUntil::Offset(below),
-        }],
-    };
-    let error_of = |it: &DeleteRecordsResponse| it.partitions[0].error;
+    let error = unchecked::request_deletion(client, partition_id, below).await;
     // A new leader's high watermark may be lower.
     let possible = [ErrorCode::OffsetOutOfRange];
-    let response = client
-        .call(1, (Target::Leader(partition_id), &request, &[]), error_of)
-        .await;
-    let is_acknowledged = response
-        .is_some_and(|it| client.expect("a deletion of records", error_of(&it.message), &possible));
+    let is_acknowledged =
+        error.is_some_and(|it| client.expect("a deletion of records", it, &possible));
     if is_acknowledged {
         client.cluster.model().count("deletions of records");
     }

@@ -12,11 +12,11 @@ use std::time::Duration;
 use corelog_protocol::native::{
     AlterAclsRequest, AlterQuotasRequest, AlterUsersRequest, AuthenticateRequest,
     DescribeAclsRequest, DescribeAclsResponse, DescribeUsersRequest, DescribeUsersResponse,
-    EncodeMessage, HelloRequest, HelloWithToken, ListOffsetsPartition, ListOffsetsRequest,
-    ListOffsetsResponse, Message, QuotaAlteration, SaltedPassword, UserAction, UserAlteration,
+    EncodeMessage, HelloRequest, HelloWithToken, ListOffsetsResponse, Message, QuotaAlteration,
+    SaltedPassword, UserAction, UserAlteration,
 };
 use corelog_protocol::sasl::{MIN_ITERATIONS, ScramClient};
-use corelog_protocol::{ErrorCode, IsolationLevel, OffsetQuery, PartitionIndex};
+use corelog_protocol::{ErrorCode, OffsetQuery, PartitionIndex};
 use corelog_runtime::{spawn, timeout};
 use corelog_security::{
     Acl, AclFilter, AclMode, CLUSTER_NAME, Operation, Principal, QuotaEntity, QuotaKey, QuotaName,
@@ -223,15 +223,8 @@ async fn probe(
     if listed.users.iter().all(|user| user.name != name) {
         return Some(Err("serves a user that it has deleted"));
     }
-    let request = ListOffsetsRequest {
-        isolation: IsolationLevel::ReadUncommitted,
-        partitions: vec![ListOffsetsPartition {
-            topic_id: cluster.model().metadata.newest()?.topic(SAFEST)?.id,
-            partition: PartitionIndex::new(0),
-            leader_epoch: None,
-            query: OffsetQuery::Earliest,
-        }],
-    };
+    let topic = cluster.model().metadata.newest()?.topic(SAFEST)?.id;
+    let request = super::reader::list_request((topic, PartitionIndex::ZERO), OffsetQuery::Earliest);
     let before: DescribeAclsResponse = call(connection, &DescribeAclsRequest::default()).await?;
     let offsets: ListOffsetsResponse = call(connection, &request).await?;
     let after: DescribeAclsResponse = call(connection, &DescribeAclsRequest::default()).await?;

@@ -1,11 +1,10 @@
 //! Topic requests without retries, for scenarios that check the responses themselves.
 
+use corelog_protocol::ErrorCode;
 use corelog_protocol::native::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
-    DeleteTopicsRequest, DeleteTopicsResponse, MetadataRequest, MetadataResponse, MorePartitions,
-    NewTopic, TopicSelector,
+    MetadataRequest, MetadataResponse, MorePartitions, NewTopic, TopicSelector,
 };
-use corelog_protocol::{ErrorCode, TopicId};
 
 use super::admin::topic;
 use super::client::{Client, Target};
@@ -28,16 +27,6 @@ pub(crate) async fn create_from(
     let never_retry = |_: &CreateTopicsResponse| ErrorCode::None;
     let response = client.call(1, (target, &request, &[]), never_retry).await?;
     Some(response.message.topics[0].error)
-}
-
-/// Deletes by id, so that a delayed request spares a later topic of the same name.
-pub(crate) async fn delete(client: &mut Client, id: TopicId) {
-    let request = DeleteTopicsRequest {
-        timeout_ms: client.timeout_ms,
-        topics: vec![TopicSelector::Id(id)],
-    };
-    let error_of = |it: &DeleteTopicsResponse| it.topics[0].error;
-    client.call(1, (Target::Any, &request, &[]), error_of).await;
 }
 
 /// Grows a topic to two partitions.

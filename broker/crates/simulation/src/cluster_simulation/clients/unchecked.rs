@@ -1,11 +1,11 @@
-//! Requests that bypass the cluster's model, for scenarios that keep their own. Each is sent once,
+//! Requests that bypass the cluster's model, for scenarios that keep their own. Most are sent once,
 //! and `None` or `false` leaves its outcome unknown.
 
 use corelog_protocol::native::{
     AlterBrokerConfigsRequest, AlterBrokerConfigsResponse, ConfigChange, DeleteRecordsPartition,
     DeleteRecordsRequest, DeleteRecordsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
-    FetchResponse, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ProducePartition,
-    ProduceRequest, ProduceResponse, TopicSelector,
+    FetchResponse, ListOffsetsResponse, ProducePartition, ProduceRequest, ProduceResponse,
+    TopicSelector,
 };
 use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{
@@ -101,15 +101,7 @@ pub(crate) async fn search(
     id: PartitionId,
     time: Timestamp,
 ) -> Option<Offset> {
-    let request = ListOffsetsRequest {
-        isolation: IsolationLevel::ReadUncommitted,
-        partitions: vec![ListOffsetsPartition {
-            topic_id: id.0,
-            partition: id.1,
-            leader_epoch: None,
-            query: OffsetQuery::Timestamp(time),
-        }],
-    };
+    let request = reader::list_request(id, OffsetQuery::Timestamp(time));
     let error_of = |it: &ListOffsetsResponse| it.partitions[0].error;
     let response = client
         .call(1, (Target::Leader(id), &request, &[]), error_of)
@@ -118,6 +110,14 @@ pub(crate) async fn search(
 }
 
 pub(crate) async fn delete_records(client: &mut Client, id: PartitionId, below: Offset) -> bool {
+    request_deletion(client, id, below).await == Some(ErrorCode::None)
+}
+
+pub(super) async fn request_deletion(
+    client: &mut Client,
+    id: PartitionId,
+    below: Offset,
+) -> Option<ErrorCode> {
     let request = DeleteRecordsRequest {
         timeout_ms: TIMEOUT_MS,
         partitions: vec![DeleteRecordsPartition {
@@ -131,17 +131,23 @@ pub(crate) async fn delete_records(client: &mut Client, id: PartitionId, below: 
     let response = client
         .call(1, (Target::Leader(id), &request, &[]), error_of)
         .await;
-    response.is_some_and(|it| error_of(&it.message) == ErrorCode::None)
+    response.map(|it| error_of(&it.message))
 }
 
-pub(crate) async fn delete_topic(client: &mut Client, name: &str) -> bool {
+pub(crate) async fn delete_topic(
+    client: &mut Client,
+    tries: u32,
+    topic: TopicSelector,
+) -> Option<ErrorCode> {
     let request = DeleteTopicsRequest {
         timeout_ms: TIMEOUT_MS,
-        topics: vec![TopicSelector::Name(name.to_owned())],
+        topics: vec![topic],
     };
     let error_of = |it: &DeleteTopicsResponse| it.topics[0].error;
-    let response = client.call(1, (Target::Any, &request, &[]), error_of).await;
-    response.is_some_and(|it| error_of(&it.message) == ErrorCode::None)
+    let response = client
+        .call(tries, (Target::Any, &request, &[]), error_of)
+        .await;
+    response.map(|it| error_of(&it.message))
 }
 
 pub(crate) async fn configure_cluster(client: &mut Client, name: &str, value: &str) -> bool {

@@ -5,11 +5,12 @@
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use corelog_protocol::native::TopicSelector;
 use corelog_protocol::{PartitionIndex, TopicId};
 use corelog_runtime::{Task, spawn};
 
 use super::super::clients::client::{Client, Target};
-use super::super::clients::{admin, producer, reader, topics};
+use super::super::clients::{admin, producer, reader, topics, unchecked};
 use super::super::cluster::Cluster;
 use super::super::model::PartitionId;
 use super::super::random::{any, draw, once_in, pause, pause_micros, pick};
@@ -92,7 +93,8 @@ async fn delete_under_load(cluster: &Rc<Cluster>, topic: TopicId) {
     cluster.model().metadata.may_be_deleted(TOPIC);
     let mut client = Client::new(cluster);
     while current(cluster) == Some(topic) {
-        topics::delete(&mut client, topic).await;
+        // By id, so that a delayed request spares a later topic of the same name.
+        unchecked::delete_topic(&mut client, 1, TopicSelector::Id(topic)).await;
     }
 }
 

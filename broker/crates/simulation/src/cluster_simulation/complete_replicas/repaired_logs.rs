@@ -16,10 +16,10 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use corelog_protocol::{Acks, Offset, PartitionIndex};
+use corelog_protocol::{Acks, Offset};
 use corelog_runtime::{Task, spawn, timeout};
 
-use super::super::clients::client::{Client, Target, UNLIMITED_TRIES};
+use super::super::clients::client::{Client, Target};
 use super::super::clients::producer::{self, Batch};
 use super::super::clients::{admin, inspector, reader, transactions};
 use super::super::cluster::Cluster;
@@ -66,11 +66,10 @@ pub(super) async fn run(cluster: &Rc<Cluster>, trace: Trace) {
         false => ("lasting-sync", &[][..]),
     };
     let topics = vec![admin::topic(name, 1, 3, configs)];
-    admin::create(&mut Client::new(cluster), UNLIMITED_TRIES, topics).await;
-    let image = cluster.image();
+    let id = admin::set_up(&mut Client::new(cluster), topics).await[0];
     let story = Story {
         cluster,
-        id: (image.topic(name).unwrap().id, PartitionIndex::ZERO),
+        id,
         trace,
         is_compacted,
         has_transactions: has_directory && !is_compacted && once_in(3),

@@ -9,7 +9,7 @@ use corelog_protocol::TransactionOutcome;
 use corelog_runtime::spawn;
 use futures_util::future::{join, join_all, select};
 
-use super::super::clients::client::{Client, UNLIMITED_TRIES};
+use super::super::clients::client::Client;
 use super::super::clients::producer::{self, Sequences};
 use super::super::clients::{admin, inspector, reader, transactions};
 use super::super::cluster::Cluster;
@@ -63,12 +63,7 @@ pub(super) async fn run(cluster: &Rc<Cluster>, disks: &Disks, remedy: Remedy) {
         workload::topic(BULK, brokers.max(2) as u64, brokers.min(3), None),
         workload::topic(QUIET, 1, brokers.min(3), None),
     ];
-    within(
-        cluster,
-        "the topics",
-        admin::create(client, UNLIMITED_TRIES, topics),
-    )
-    .await;
+    admin::set_up(client, topics).await;
     let (bulk, quiet) = (cluster.partitions_of(BULK), cluster.partitions_of(QUIET)[0]);
     within(cluster, "the first commit", group.commit(client, quiet)).await;
     let spans_bulk = once_in(3);

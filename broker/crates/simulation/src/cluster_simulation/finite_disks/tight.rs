@@ -10,7 +10,7 @@ use corelog_protocol::ErrorCode;
 use corelog_runtime::sleep;
 use futures_util::future::select;
 
-use super::super::clients::client::{Client, Target, UNLIMITED_TRIES};
+use super::super::clients::client::{Client, Target};
 use super::super::clients::moves::{self, Drain};
 use super::super::clients::{admin, operator, topics};
 use super::super::cluster::Cluster;
@@ -75,12 +75,7 @@ async fn watch(cluster: &Cluster, disks: &Disks) {
 async fn grow_through(cluster: &Rc<Cluster>, disks: &Disks, incident: Incident) {
     let client = &mut Client::new(cluster);
     let topic = workload::topic(BULK, draw(3..5), REPLICAS, Some(RETAINED));
-    within(
-        cluster,
-        "the topic",
-        admin::create(client, UNLIMITED_TRIES, vec![topic]),
-    )
-    .await;
+    admin::set_up(client, vec![topic]).await;
     workload::allow_retention(cluster, BULK, RETAINED);
     until_healthy(cluster, disks, "at the beginning").await;
     let mut partitions = cluster.partitions_of(BULK);

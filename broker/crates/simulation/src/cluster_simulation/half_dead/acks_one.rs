@@ -127,19 +127,12 @@ async fn run(cluster: &Rc<Cluster>) {
 impl Load {
     /// Chooses the partition whose leader has the highest id, which is blamed for a single bad link.
     async fn new(cluster: &Rc<Cluster>) -> Self {
-        let (mut client, mut topic) = (Client::new(cluster), admin::topic(TOPIC, 3, 3, &[]));
-        topic.configs.clear();
-        admin::create(&mut client, UNLIMITED_TRIES, vec![topic]).await;
+        let (mut client, topic) = (Client::new(cluster), admin::plain_topic(TOPIC, 3, 3, &[]));
+        let partitions = admin::set_up(&mut client, vec![topic]).await.into_iter();
         poll(10..20, &|| inspector::is_complete(cluster)).await;
-        let image = cluster.image();
-        let topic = image.topic(TOPIC).unwrap();
-        let (index, _) = topic
-            .indexed_partitions()
-            .max_by_key(|(_, it)| it.leader)
-            .unwrap();
         Self {
             cluster: Rc::clone(cluster),
-            partition_id: (topic.id, index),
+            partition_id: partitions.max_by_key(|it| cluster.leader(*it)).unwrap(),
             record_bytes: Cell::new(1_500),
             acknowledged: Cell::new(0),
             is_stopping: Cell::new(false),

@@ -3,15 +3,13 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_protocol::PartitionIndex;
 use corelog_runtime::{Task, sleep, spawn};
 use futures_util::future::{join, join_all};
 
 use super::super::clients::admin;
-use super::super::clients::client::{Client, UNLIMITED_TRIES};
+use super::super::clients::client::Client;
 use super::super::cluster::Cluster;
 use super::super::plan::{Node, node_of};
-use super::super::waiting::within;
 use super::workload::Producer;
 
 /// Bytes a second.
@@ -25,17 +23,13 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Returns the partition's first leader, and the task that produces.
 pub(super) async fn start(cluster: &Rc<Cluster>, replicas: usize, rate: usize) -> (Node, Task<()>) {
-    let (mut client, mut topic) = (Client::new(cluster), admin::topic(TOPIC, 1, replicas, &[]));
-    topic.configs.clear();
-    within(
-        cluster,
-        "a topic",
-        admin::create(&mut client, UNLIMITED_TRIES, vec![topic]),
-    )
-    .await;
-    let image = cluster.image();
-    let topic = image.topic(TOPIC).unwrap();
-    let (partition_id, cluster) = ((topic.id, PartitionIndex::new(0)), Rc::clone(cluster));
+    let (mut client, topic) = (
+        Client::new(cluster),
+        admin::plain_topic(TOPIC, 1, replicas, &[]),
+    );
+    let partition_id = admin::set_up(&mut client, vec![topic]).await[0];
+    let first = cluster.state(partition_id).unwrap().replicas[0];
+    let cluster = Rc::clone(cluster);
     let task = spawn(async move {
         let producers = (0..PRODUCERS).map(async |number| {
             sleep(SECOND * number / PRODUCERS).await;
@@ -47,5 +41,5 @@ pub(super) async fn start(cluster: &Rc<Cluster>, replicas: usize, rate: usize) -
         });
         let _: Vec<()> = join_all(producers).await;
     });
-    (node_of(topic.partitions[0].replicas[0]), task)
+    (node_of(first), task)
 }

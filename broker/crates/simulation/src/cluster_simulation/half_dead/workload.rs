@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_protocol::{Acks, TransactionOutcome};
+use corelog_protocol::TransactionOutcome;
 use corelog_runtime::{Task, spawn};
 use futures_util::future::join_all;
 
-use super::super::clients::client::{Client, Target, UNLIMITED_TRIES};
+use super::super::clients::client::{Client, Target};
 use super::super::clients::committer::{self, GROUPS};
 use super::super::clients::producer::{self, Batch, Sequences};
 use super::super::clients::{admin, inspector, reader, transactions};
@@ -157,20 +157,14 @@ async fn create_topic(cluster: &Cluster, client: &mut Client, kind: Kind) -> Vec
         true => "n".repeat(TOPIC_NAME_BYTES_MAX),
         false => "orders".to_owned(),
     };
-    let mut topic = admin::topic(&name, cluster.plan.nodes as i32, 3, &[]);
     let segment_bytes = if kind.bounds_p99() {
         "1048576"
     } else {
         "131072"
     };
-    topic.configs = [("segment.bytes".into(), segment_bytes.to_owned())].into();
-    admin::create(client, UNLIMITED_TRIES, vec![topic]).await;
-    let image = cluster.image();
-    let topic = image.topic(&name).unwrap();
-    topic
-        .indexed_partitions()
-        .map(|(index, _)| (topic.id, index))
-        .collect()
+    let configs = [("segment.bytes", segment_bytes)];
+    let topic = admin::plain_topic(&name, cluster.plan.nodes as i32, 3, &configs);
+    admin::set_up(client, vec![topic]).await
 }
 
 impl State {
@@ -247,14 +241,8 @@ impl Producer {
 
     /// Returns when a record of this size is acknowledged at `acks=all`.
     pub(super) async fn send(&mut self, bytes: usize) {
-        let (client, target) = (&mut self.client, Target::Leader(self.partition_id));
-        let batch = Batch::of_sizes(
-            client,
-            self.partition_id,
-            Some(&mut self.sequences),
-            None,
-            [bytes],
-        );
-        producer::send(client, UNLIMITED_TRIES, target, &batch, Acks::All).await;
+        let (client, sequences) = (&mut self.client, Some(&mut self.sequences));
+        let batch = Batch::of_sizes(client, self.partition_id, sequences, None, [bytes]);
+        producer::deliver(client, &batch).await;
     }
 }

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use super::super::clients::client::{Client, UNLIMITED_TRIES};
+use super::super::clients::client::Client;
 use super::super::clients::{admin, moves, unchecked};
 use super::super::cluster::Cluster;
 use super::super::model::PartitionId;
@@ -16,22 +16,8 @@ pub(super) async fn create_topic(
     replicas: usize,
     configs: &[(&str, &str)],
 ) -> Vec<PartitionId> {
-    let mut topic = admin::topic(name, partitions as i32, replicas, &[]);
-    // Keeps the default segment size.
-    topic.configs = configs
-        .iter()
-        .map(|&(key, value)| (key.into(), value.into()))
-        .collect();
-    let mut client = Client::new(cluster);
-    within(
-        cluster,
-        "a topic",
-        admin::create(&mut client, UNLIMITED_TRIES, vec![topic]),
-    )
-    .await;
-    let image = cluster.image();
-    let topic = image.topic(name).unwrap();
-    Vec::from_iter(topic.indexed_partitions().map(|it| (topic.id, it.0)))
+    let topic = admin::plain_topic(name, partitions as i32, replicas, configs);
+    admin::set_up(&mut Client::new(cluster), vec![topic]).await
 }
 
 /// Pins the partitions to these nodes, without waiting for the copies.

@@ -77,10 +77,8 @@ async fn with_offsets(cluster: &Rc<Cluster>) -> (Fixture, Node) {
     let mut fixture = Fixture::set(cluster, "sync").await;
     write_to_all(&mut fixture).await;
     commit_offset(&mut fixture, 0).await;
-    let image = cluster.image();
-    let offsets = (image.topic(OFFSETS_TOPIC).unwrap().id, PartitionIndex::ZERO);
-    let coordinator = cluster.state(offsets).unwrap().leader.unwrap();
-    (fixture, node_of(coordinator))
+    let offsets = cluster.partitions_of(OFFSETS_TOPIC)[0];
+    (fixture, cluster.leader(offsets).unwrap())
 }
 
 async fn write_to_all(fixture: &mut Fixture) {

@@ -6,12 +6,10 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_protocol::PartitionIndex;
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchView, CRC_COVERS_FROM};
 use corelog_runtime::sim::{Fault, Operation};
 use corelog_runtime::timeout;
 
-use super::super::clients::client::UNLIMITED_TRIES;
 use super::super::clients::{admin, inspector, moves};
 use super::super::cluster::Cluster;
 use super::super::comparison::compare_replicas;
@@ -152,9 +150,7 @@ async fn read_from_damaged_leader(cluster: &Rc<Cluster>, damage: impl FnOnce(Nod
 pub(super) async fn the_metadata_is_rolled_back(cluster: &Rc<Cluster>) {
     let mut fixture = Fixture::set(cluster, "sync").await;
     let topic = admin::topic("single", 1, 1, &[]);
-    admin::create(&mut fixture.client, UNLIMITED_TRIES, vec![topic]).await;
-    let image = cluster.image();
-    fixture.partition_id = (image.topic("single").unwrap().id, PartitionIndex::new(0));
+    fixture.partition_id = admin::set_up(&mut fixture.client, vec![topic]).await[0];
     fixture.write(2).await;
     let is_other = |node: &Node| fixture.state().leader != Some(id_of(*node));
     let node = cluster.brokers().find(is_other).unwrap();
@@ -177,7 +173,7 @@ pub(super) async fn the_metadata_disappears(cluster: &Rc<Cluster>) {
     let [node, ..] = fixture.replicas_leader_first();
     BadDisk::new(cluster, node, CorruptionScope::Everything).lose(Path::new("metadata"));
     let topic = admin::topic("later", 1, 3, &[]);
-    admin::create(&mut fixture.client, UNLIMITED_TRIES, vec![topic]).await;
+    admin::set_up(&mut fixture.client, vec![topic]).await;
     let disk = cluster.machine(node).disk();
     let is_back = |_: &_| disk.contents(Path::new("metadata/snapshot")).is_some();
     fixture.until("the metadata", is_back).await;

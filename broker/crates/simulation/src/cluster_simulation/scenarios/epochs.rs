@@ -4,8 +4,8 @@ use std::rc::Rc;
 
 use corelog_protocol::Acks;
 
-use super::super::clients::client::{Target, UNLIMITED_TRIES};
-use super::super::clients::producer::{Batch, new_producer, send};
+use super::super::clients::client::Target;
+use super::super::clients::producer::{Batch, deliver, new_producer, send};
 use super::super::cluster::Cluster;
 use super::fixture::{Fixture, within};
 
@@ -68,13 +68,7 @@ pub(super) async fn retries_across_a_failover(cluster: &Rc<Cluster>) {
     let mut sequences = new_producer(&mut fixture.client).await;
     let partition_id = fixture.partition_id;
     let repeat = async |fixture: &mut Fixture, batch: &Batch| {
-        let sent = send(
-            &mut fixture.client,
-            UNLIMITED_TRIES,
-            Target::Leader(partition_id),
-            batch,
-            Acks::All,
-        );
+        let sent = deliver(&mut fixture.client, batch);
         within(cluster, "the response to a retry", sent).await;
     };
     let copied = Batch::new(&fixture.client, partition_id, Some(&mut sequences), None);

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_metadata::PartitionImage;
-use corelog_protocol::{Acks, PartitionIndex};
+use corelog_protocol::Acks;
 
 use super::super::clients::client::{Client, Target, UNLIMITED_TRIES};
 use super::super::clients::producer::{self, Batch};
@@ -36,17 +36,10 @@ impl Fixture {
             1
         };
         let topic = admin::topic(TOPIC, partitions, 3, &[("durability", durability)]);
-        within(
-            cluster,
-            "a topic",
-            admin::create(&mut client, UNLIMITED_TRIES, vec![topic]),
-        )
-        .await;
-        let image = cluster.image();
         let mut fixture = Self {
             cluster: Rc::clone(cluster),
+            partition_id: admin::set_up(&mut client, vec![topic]).await[0],
             client,
-            partition_id: (image.topic(TOPIC).unwrap().id, PartitionIndex::new(0)),
         };
         fixture.write(2).await;
         fixture

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use corelog_metadata::OFFSETS_TOPIC;
-use corelog_protocol::{Acks, PartitionIndex};
+use corelog_protocol::Acks;
 use futures_util::future::join;
 
 use super::super::clients::client::{Client, Target, UNLIMITED_TRIES};
@@ -28,15 +28,7 @@ async fn commit_all(fixture: &mut Fixture, topic: PartitionId, offsets: impl Ite
         }
     })
     .await;
-    let model = cluster.model();
-    let offsets_topic = model
-        .metadata
-        .newest()
-        .unwrap()
-        .topic(OFFSETS_TOPIC)
-        .unwrap()
-        .id;
-    fixture.partition_id = (offsets_topic, PartitionIndex::new(0));
+    fixture.partition_id = cluster.partitions_of(OFFSETS_TOPIC)[0];
 }
 
 /// KAFKA-20634. An offset commit and a produce are pending at an isolated leader. It becomes a

@@ -4,13 +4,12 @@ use std::path::Path;
 use std::rc::Rc;
 
 use super::super::clients::admin;
-use super::super::clients::client::UNLIMITED_TRIES;
 use super::super::cluster::Cluster;
 use super::super::disk_corruption::{BadDisk, CorruptionScope};
 use super::super::model::ExitKind;
 use super::super::plan::{Node, Plan};
 use super::super::random::{draw, pause, pick, shuffled};
-use super::fixture::{Fixture, within};
+use super::fixture::Fixture;
 use super::{assert_passes, passing};
 
 #[test]
@@ -39,10 +38,7 @@ async fn a_minority_stays_away(cluster: &Rc<Cluster>) {
     let mut fixture = Fixture::set(cluster, "sync").await;
     let all = shuffled(cluster.brokers());
     let topic = admin::topic("everywhere", 1, all.len(), &[]);
-    let created = admin::create(&mut fixture.client, UNLIMITED_TRIES, vec![topic]);
-    within(cluster, "a topic", created).await;
-    let image = cluster.image();
-    fixture.partition_id.0 = image.topic("everywhere").unwrap().id;
+    fixture.partition_id = admin::set_up(&mut fixture.client, vec![topic]).await[0];
     fixture.write(2).await;
     fixture.until_in_sync(&all).await;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use corelog_protocol::{Acks, PartitionIndex};
 use corelog_runtime::{now, spawn, timeout};
 
-use super::super::clients::client::{Client, UNLIMITED_TRIES};
+use super::super::clients::client::Client;
 use super::super::clients::{admin, operator};
 use super::super::cluster::Cluster;
 use super::super::faults::replace_the_disk;
@@ -127,12 +127,7 @@ pub(super) async fn an_empty_voter_elects_nobody(cluster: &Rc<Cluster>) {
     }
     fixture.kill(absent);
     let topic = admin::topic("meanwhile", 1, 3, &[]);
-    within(
-        cluster,
-        "a topic",
-        admin::create(&mut fixture.client, UNLIMITED_TRIES, vec![topic]),
-    )
-    .await;
+    admin::set_up(&mut fixture.client, vec![topic]).await;
     replace_the_disk(cluster, emptied);
     cluster.start(emptied);
     let admission = async {

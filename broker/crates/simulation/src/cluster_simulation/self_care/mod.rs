@@ -11,11 +11,10 @@ use std::time::Duration;
 
 use corelog_config::BrokerConfig;
 use corelog_metadata::{BalanceRule, MetadataImage};
-use corelog_protocol::PartitionIndex;
 use corelog_runtime::spawn;
 
 use super::bit_rot::BitRot;
-use super::clients::client::{Client, UNLIMITED_TRIES};
+use super::clients::client::Client;
 use super::clients::{self, admin, moves};
 use super::cluster::Cluster;
 use super::model::{ExitKind, PartitionId};
@@ -117,9 +116,7 @@ async fn create_topics(cluster: &Rc<Cluster>, fewest_replicas: usize) -> Partiti
         admin::topic("lasting-other", 2, fewest_replicas, &[]),
     ];
     let creation = async {
-        admin::create(&mut client, UNLIMITED_TRIES, topics).await;
-        let image = cluster.image();
-        let pinned = (image.topic(TOPIC).unwrap().id, PartitionIndex::ZERO);
+        let pinned = admin::set_up(&mut client, topics).await[0];
         while !cluster.state(pinned).unwrap().placement.is_pinned {
             moves::reassign(&mut client, pinned, Some(PINNED_NODES.into())).await;
             pause(5..10).await;

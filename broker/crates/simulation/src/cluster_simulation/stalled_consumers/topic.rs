@@ -5,10 +5,10 @@ use std::rc::Rc;
 
 use corelog_metadata::PartitionImage;
 use corelog_protocol::record::BatchBuilder;
-use corelog_protocol::{Compression, Offset, PartitionIndex, Timestamp};
+use corelog_protocol::{Compression, Offset, Timestamp};
 use corelog_runtime::{random_u64, unix_millis};
 
-use super::super::clients::client::{Client, UNLIMITED_TRIES};
+use super::super::clients::client::Client;
 use super::super::clients::{admin, unchecked};
 use super::super::cluster::Cluster;
 use super::super::model::PartitionId;
@@ -36,19 +36,11 @@ impl Topic {
             1 => (pick(&[1, 2]), 1),
             _ => (1, 2),
         };
-        let mut new = admin::topic(NAME, partitions, replicas, configs);
-        new.configs.retain(|it| it.0 != "segment.bytes");
-        new.configs
-            .push(("segment.bytes".into(), SEGMENT_BYTES.to_string()));
+        let segment_bytes = SEGMENT_BYTES.to_string();
+        let configs = [configs, &[("segment.bytes", &segment_bytes)]].concat();
+        let new = admin::plain_topic(NAME, partitions, replicas, &configs);
         let mut client = Client::new(cluster);
-        within(
-            cluster,
-            "a topic",
-            admin::create(&mut client, UNLIMITED_TRIES, vec![new]),
-        )
-        .await;
-        let image = cluster.image();
-        let id = image.topic(NAME).unwrap().id;
+        let partitions = admin::set_up(&mut client, vec![new]).await;
         let mut sizes = Vec::new();
         while 2 * sizes.iter().sum::<usize>() <= SEGMENT_BYTES {
             sizes.push(draw(8..pick(&[100, 10_000, 30_000, 120_000])) as usize);
@@ -56,7 +48,7 @@ impl Topic {
         Self {
             cluster: Rc::clone(cluster),
             client,
-            partitions: Vec::from_iter((0..partitions).map(|it| (id, PartitionIndex::new(it)))),
+            partitions,
             log_start: Offset::ZERO,
             sizes,
         }

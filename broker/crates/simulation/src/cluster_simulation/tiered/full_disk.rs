@@ -4,9 +4,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_metadata::RemoteRange;
-use corelog_protocol::{Acks, Offset, PartitionIndex};
+use corelog_protocol::Offset;
 
-use super::super::clients::client::{Client, Target, UNLIMITED_TRIES};
+use super::super::clients::client::Client;
 use super::super::clients::producer::{self, Batch};
 use super::super::clients::{admin, tiered};
 use super::super::cluster::Cluster;
@@ -84,15 +84,12 @@ async fn create(
     configs: &[(&str, &str)],
     segment_bytes: &str,
 ) -> PartitionId {
-    let configs = [configs, &[("remote.storage.enable", "true")]].concat();
-    let mut topic = admin::topic("lasting", 1, 1, &configs);
-    topic.configs.retain(|(name, _)| name != "segment.bytes");
-    topic
-        .configs
-        .push(("segment.bytes".into(), segment_bytes.into()));
-    admin::create(&mut Client::new(cluster), UNLIMITED_TRIES, vec![topic]).await;
-    let image = cluster.image();
-    let id = (image.topic("lasting").unwrap().id, PartitionIndex::ZERO);
+    let tiered = [
+        ("remote.storage.enable", "true"),
+        ("segment.bytes", segment_bytes),
+    ];
+    let topic = admin::plain_topic("lasting", 1, 1, &[configs, &tiered].concat());
+    let id = admin::set_up(&mut Client::new(cluster), vec![topic]).await[0];
     until(|| range(cluster, id).is_some()).await;
     id
 }
@@ -100,14 +97,7 @@ async fn create(
 async fn append(client: &mut Client, id: PartitionId, bytes: usize) {
     let mut sequences = producer::new_producer(client).await;
     let batch = Batch::of_sizes(client, id, Some(&mut sequences), None, [bytes]);
-    producer::send(
-        client,
-        UNLIMITED_TRIES,
-        Target::Leader(id),
-        &batch,
-        Acks::All,
-    )
-    .await;
+    producer::deliver(client, &batch).await;
 }
 
 fn range(cluster: &Cluster, (topic, index): PartitionId) -> Option<RemoteRange> {

@@ -21,14 +21,13 @@ use corelog_objects::{SimulatedStore, StoreFaults};
 use corelog_runtime::{random_u64, sleep, spawn};
 use corelog_tiering::Limits;
 
-use super::clients::client::{Client, UNLIMITED_TRIES};
+use super::clients::client::Client;
 use super::clients::{admin, tiered};
 use super::cluster::Cluster;
 use super::plan::Plan;
 use super::random::{draw, once_in, pause, pick};
 use super::runner::{self, RunReport};
 use super::store_setup::StoreSetup;
-use super::waiting::within;
 use super::{caught, faults};
 
 /// The topic that is deleted in the end.
@@ -127,12 +126,7 @@ async fn run_under_faults(cluster: &Rc<Cluster>) {
         tiered::topic(PASSING, 1, 2, &unclean),
     ];
     let mut client = Client::new(cluster);
-    within(
-        cluster,
-        "the topics",
-        admin::create(&mut client, UNLIMITED_TRIES, topics),
-    )
-    .await;
+    admin::set_up(&mut client, topics).await;
 
     let _watching = spawn(recorded::watch(Rc::clone(cluster)));
     let clients = tiered::start(cluster);

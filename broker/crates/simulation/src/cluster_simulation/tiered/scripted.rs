@@ -5,13 +5,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_objects::Call;
-use corelog_protocol::{Acks, PartitionIndex, ShardId, TransactionOutcome};
+use corelog_protocol::{ShardId, TransactionOutcome};
 use corelog_remote::ObjectName;
 use corelog_replica::partition::canary::{Canary, plant};
 use corelog_runtime::spawn;
 use corelog_runtime::testing::seeds;
 
-use super::super::clients::client::{Client, Target, UNLIMITED_TRIES};
+use super::super::clients::client::{Client, Target};
 use super::super::clients::producer::{self, Batch};
 use super::super::clients::{admin, moves, reader, tiered, transactions};
 use super::super::cluster::Cluster;
@@ -62,10 +62,8 @@ fn a_new_replica_gets_the_history_from_a_leader_that_cannot_move_to_its_shard() 
 /// The leader's full disk keeps its replica on the old shard, while the metadata names the new one.
 async fn add_replica_during_move(cluster: &Rc<Cluster>) {
     let client = &mut Client::new(cluster);
-    let topics = vec![tiered::topic("lasting", 1, 1, &[])];
-    admin::create(client, UNLIMITED_TRIES, topics).await;
+    let id = admin::set_up(client, vec![tiered::topic("lasting", 1, 1, &[])]).await[0];
     let image = cluster.image();
-    let id = (image.topic("lasting").unwrap().id, PartitionIndex::ZERO);
     abort(cluster, client, id, &[6_000; 7]).await;
     until_all_is_remote(cluster, id).await;
     producer::produce(client, id, None, None).await;
@@ -83,14 +81,7 @@ async fn add_replica_during_move(cluster: &Rc<Cluster>) {
 
 async fn abort_in_small_objects(cluster: &Rc<Cluster>) {
     let client = &mut Client::new(cluster);
-    admin::create(
-        client,
-        UNLIMITED_TRIES,
-        vec![tiered::topic("lasting", 1, 1, &[])],
-    )
-    .await;
-    let image = cluster.image();
-    let id = (image.topic("lasting").unwrap().id, PartitionIndex::ZERO);
+    let id = admin::set_up(client, vec![tiered::topic("lasting", 1, 1, &[])]).await[0];
     for _ in 0..12 {
         abort(cluster, client, id, &[20]).await;
         pause(150..250).await;
@@ -105,22 +96,16 @@ async fn abort_in_small_objects(cluster: &Rc<Cluster>) {
 async fn propose_late(cluster: &Rc<Cluster>) {
     let (client, store) = (&mut Client::new(cluster), store_of(cluster));
     let topics = vec![tiered::topic("lasting", 3, 3, &[])];
-    admin::create(client, UNLIMITED_TRIES, topics).await;
+    let mut ids = admin::set_up(client, topics).await.into_iter();
     pause(1_000..1_001).await;
     let _watching = spawn(recorded::watch(Rc::clone(cluster)));
-    let image = cluster.image();
     let controller = cluster.model().metadata.controller();
-    let topic = image.topic("lasting").unwrap();
-    let leader_of = |id| cluster.leader(id);
-    let mut ids = topic
-        .indexed_partitions()
-        .map(|(index, _)| (topic.id, index));
-    let id = ids.find(|id| leader_of(*id) != controller).unwrap();
-    let leader = leader_of(id).unwrap();
+    let id = ids.find(|id| cluster.leader(*id) != controller).unwrap();
+    let leader = cluster.leader(id).unwrap();
 
     producer::produce(client, id, None, None).await;
     cluster.isolate(leader);
-    while leader_of(id) == Some(leader) {
+    while cluster.leader(id) == Some(leader) {
         pause(1..2).await;
     }
     store.change_faults(|it| it.denies = true);
@@ -143,25 +128,11 @@ fn run_script(seed: u64, plan: fn() -> Plan, script: Scenario) -> Result<RunRepo
 
 async fn script(cluster: &Rc<Cluster>) {
     let (client, store) = (&mut Client::new(cluster), store_of(cluster));
-    admin::create(
-        client,
-        UNLIMITED_TRIES,
-        vec![tiered::topic("lasting", 1, 1, &[])],
-    )
-    .await;
-    let topic = cluster.image().topic("lasting").unwrap().id;
-    let id = (topic, PartitionIndex::ZERO);
+    let id = admin::set_up(client, vec![tiered::topic("lasting", 1, 1, &[])]).await[0];
     let _watching = spawn(recorded::watch(Rc::clone(cluster)));
     let mut sequences = producer::new_producer(client).await;
     let first = Batch::new(client, id, Some(&mut sequences), None);
-    producer::send(
-        client,
-        UNLIMITED_TRIES,
-        Target::Leader(id),
-        &first,
-        Acks::All,
-    )
-    .await;
+    producer::deliver(client, &first).await;
     // The transaction is larger than an object, so its marker is not beside its first record.
     abort(cluster, client, id, &[6_000; 7]).await;
     until_all_is_remote(cluster, id).await;
@@ -191,14 +162,7 @@ async fn script(cluster: &Rc<Cluster>) {
         moves::reassign(client, id, Some(vec![next])).await;
         pause(50..100).await;
     }
-    producer::send(
-        client,
-        UNLIMITED_TRIES,
-        Target::Leader(id),
-        &first,
-        Acks::All,
-    )
-    .await;
+    producer::deliver(client, &first).await;
 
     pause(500..501).await;
     store.heal();
@@ -224,14 +188,7 @@ async fn abort(cluster: &Cluster, client: &mut Client, id: PartitionId, sizes: &
     let transaction = Some((transactions::ID, number));
     for &size in sizes {
         let batch = Batch::of_sizes(client, id, Some(&mut sequences), transaction, [size]);
-        producer::send(
-            client,
-            UNLIMITED_TRIES,
-            Target::Leader(id),
-            &batch,
-            Acks::All,
-        )
-        .await;
+        producer::deliver(client, &batch).await;
     }
     transactions::end(client, &sequences, number, TransactionOutcome::Abort).await;
 }
