@@ -21,7 +21,8 @@
 # - `exactly_once::every_transaction`: transactions
 # - `moves_between_shards`: several of these workloads, with partitions that move and crashes at each step
 # - `a_withdrawn_right`: changing users, ACLs and secrets
-# - `logs_follow_each_other`: replication alone
+# - `logs_follow_each_other`: one partition whose leader changes many times a second
+# - `following::bugs_planted`: the same with seven canaries, one for each seed
 # - `power_cuts::no_`, `volume_faults::no_`: the log alone: power cuts, read errors, snapshots
 # - `keyed_power_cuts`, `a_steady_load` (crate `log`): the log on disks of limited speed
 # - `a_random_cluster` (crate `balance`): replica placement alone

@@ -18,6 +18,7 @@ use corelog_shard::Router;
 use super::clients::client::ConnectionPool;
 use super::consumers::LeaderOffsets;
 use super::event_log::EventLog;
+use super::following::relay;
 use super::load::Load;
 use super::model::{ExitKind, Model, PartitionId};
 use super::overrides::{Hooks, Overrides};
@@ -246,6 +247,9 @@ impl Cluster {
                 false => server.cluster_id.borrow().clone(),
             },
         };
+        if self.plan.has_relays {
+            server.machine.spawn(relay::run(server.machine.address()));
+        }
         let cluster = Rc::clone(self);
         let process = async move { process.run(|| cluster.has_started(node), &stop).await };
         let process = server.machine.run(process);

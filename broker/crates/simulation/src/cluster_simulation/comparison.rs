@@ -19,6 +19,8 @@ use super::random::pause;
 #[derive(Default)]
 struct Content {
     start: Offset,
+    /// Compaction has dropped no tombstone from here on.
+    dropped_tombstones_end: Offset,
     /// The batches of a log without compaction, by their last offset.
     batches: BTreeMap<Offset, Vec<u8>>,
     /// The records of a compacted log, whose replicas rewrite batches at different times.
@@ -66,6 +68,39 @@ pub(super) async fn compare_replicas(
     Ok(())
 }
 
+/// Compares a new copy of a compacted log with its source byte for byte, once it is complete. Neither
+/// may have been compacted since the copy began.
+pub(super) async fn compare_copy(
+    cluster: &Cluster,
+    id: PartitionId,
+    source: Node,
+    copy: Node,
+) -> Result<(), String> {
+    let end = cluster.model().partitions.committed_end(id);
+    let read = async |node| loop {
+        match read_replica(cluster, id, node, end, false).await {
+            Ok(content) => return content,
+            Err(_) => pause(10..50).await,
+        }
+    };
+    let (expected, found) = (read(source).await, read(copy).await);
+    let differs = (found.first_lacking(&expected, end)).or(expected.first_lacking(&found, end));
+    ensure!(
+        differs.is_none(),
+        "the new copy on broker {} differs from its source at {differs:?}",
+        id_of(copy)
+    );
+    let views = found
+        .batches
+        .values()
+        .map(|it| BatchView::parse(it).unwrap().0);
+    if (views.clone().zip(views.skip(1))).any(|(one, next)| one.next_offset() < next.base_offset())
+    {
+        cluster.model().count("copies with gaps");
+    }
+    Ok(())
+}
+
 async fn read_replicas(
     cluster: &Cluster,
     id: PartitionId,
@@ -77,15 +112,28 @@ async fn read_replicas(
     let is_compacted = nodes.clone().any(|it| may_be_compacted(cluster, id, it));
     let mut replicas = Vec::new();
     for node in nodes.filter(|it| !cluster.servers[*it].is_abandoned.get()) {
-        let failed = |why: &str| format!("broker {} {why}", id_of(node));
-        let log = cluster.model().replicas.log(id, node);
-        let log = log.ok_or_else(|| failed("is not open"))?;
-        let reading = async move { Content::read(&log, end, is_compacted).await };
-        let content = cluster.machine(node).run(reading).await;
-        let content = content.ok_or_else(|| failed("has ended"))?;
-        replicas.push((node, content.map_err(|why| failed(&why))?));
+        replicas.push((
+            node,
+            read_replica(cluster, id, node, end, is_compacted).await?,
+        ));
     }
     Ok(replicas)
+}
+
+async fn read_replica(
+    cluster: &Cluster,
+    id: PartitionId,
+    node: Node,
+    end: Offset,
+    is_compacted: bool,
+) -> Result<Content, String> {
+    let failed = |why: &str| format!("broker {} {why}", id_of(node));
+    let log = cluster.model().replicas.log(id, node);
+    let log = log.ok_or_else(|| failed("is not open"))?;
+    let reading = async move { Content::read(&log, end, is_compacted).await };
+    let content = cluster.machine(node).run(reading).await;
+    let content = content.ok_or_else(|| failed("has ended"))?;
+    content.map_err(|why| failed(&why))
 }
 
 /// Internal topics never fill a segment here, but a truncation closes one, which is then compacted.
@@ -107,6 +155,7 @@ impl Content {
         );
         let mut content = Self {
             start: from,
+            dropped_tombstones_end: log.dropped_tombstones_end(),
             ..Self::default()
         };
         // Records beyond `end` account for what compaction has removed before it.
@@ -179,7 +228,11 @@ impl Content {
                         != (&theirs.key, &theirs.value, is_committed(theirs))
                 }
                 None => {
-                    is_committed(theirs) && !self.records.range(offset..).any(|it| replaces(it.1))
+                    let mut dropped = (other.records.range(offset..))
+                        .take_while(|it| *it.0 < self.dropped_tombstones_end);
+                    is_committed(theirs)
+                        && !self.records.range(offset..).any(|it| replaces(it.1))
+                        && !dropped.any(|(_, it)| replaces(it) && it.value.is_none())
                 }
             }
         });

@@ -8,6 +8,7 @@
 //! are healed. The [`model`] checks invariants throughout and at the end;
 //! `broker/docs/testing.md` lists them. [`exactly_once`] is a workload for a cluster of one, with
 //! its own fault schedule and model. It and [`progress`] also run [`consumers`] of both protocols.
+//! In [`following`] the leader of one partition changes many times a second.
 //! [`bit_rot`] flips bits in every replica.
 //! [`half_dead`] checks latency, availability and health while brokers are slow or partly reachable.
 //! In [`self_care`] no operator acts, while brokers join, die and fill up, and bits flip.
@@ -38,6 +39,7 @@ mod event_log;
 mod exactly_once;
 mod faults;
 mod finite_disks;
+mod following;
 mod half_dead;
 mod load;
 mod log_verify;

@@ -15,6 +15,8 @@ use super::share_groups::ShareSettings;
 
 pub(super) const PORT: u16 = 9190;
 pub(super) const KAFKA_PORT: u16 = 9092;
+/// See [`super::following::relay`].
+pub(super) const RELAY_PORT: u16 = 9191;
 /// The number of racks.
 const ZONES: usize = 3;
 
@@ -73,6 +75,12 @@ pub(super) struct Plan {
     pub(super) rounds: usize,
     /// How long faults go on.
     pub(super) length: Duration,
+    /// See [`super::random::set_pace`].
+    pub(super) pace: u64,
+    /// The first node is the only voter, and the only replica of the internal topics.
+    has_one_voter: bool,
+    /// Nodes reach each other through [relays](super::following::relay).
+    pub(super) has_relays: bool,
     /// Runs the liveness scenario in [`super::progress`].
     pub(super) checks_progress: bool,
     /// Runs [`super::consumers`], and opens Kafka's port for them.
@@ -128,6 +136,9 @@ impl Plan {
             bad_disks: 0,
             rounds: 0,
             length: Duration::from_millis(draw(1_500..4_000)),
+            pace: 1,
+            has_one_voter: false,
+            has_relays: false,
             checks_progress: false,
             has_consumers: false,
             has_long_tails: false,
@@ -204,6 +215,26 @@ impl Plan {
             has_racks: false,
             rebalances_leaders: false,
             ..Self::planned_only()
+        }
+    }
+
+    /// For [`super::following`].
+    pub(super) fn following() -> Self {
+        Self {
+            nodes: pick(&[3, 3, 4]),
+            shard_counts: &[1],
+            length: Duration::from_secs(1),
+            pace: 10,
+            has_one_voter: true,
+            has_relays: once_in(6),
+            has_secret: false,
+            session_ms: 40,
+            lag_ms: pick(&[40, 40, 150]),
+            // For reads from followers.
+            has_racks: true,
+            snapshot_interval: ByteSize::mib(1),
+            detects_outliers: false,
+            ..Self::combined_nodes()
         }
     }
 
@@ -496,7 +527,8 @@ impl Plan {
     /// A node's configuration. An empty `list` makes it a standalone broker.
     pub(super) fn config(&self, node: Node, address: IpAddr, list: &[IpAddr]) -> BrokerConfig {
         let listed = list.iter().enumerate();
-        let listed = listed.map(|(node, address)| format!("{}@{address}:{PORT}", id_of(node)));
+        let port = if self.has_relays { RELAY_PORT } else { PORT };
+        let listed = listed.map(|(node, address)| format!("{}@{address}:{port}", id_of(node)));
         let kafka_listen = self
             .has_consumers
             .then(|| format!("{address}:{KAFKA_PORT}"));
@@ -504,7 +536,6 @@ impl Plan {
             ("broker.id", id_of(node).to_string()),
             ("listen", format!("{address}:{PORT}")),
             ("kafka.listen", kafka_listen.unwrap_or_default()),
-            ("broker.session.timeout.ms", self.session_ms.to_string()),
             (
                 "controller.quorum.restart.timeout.ms",
                 self.restart_ms.to_string(),
@@ -543,6 +574,8 @@ impl Plan {
         }
         if self.dedicated.contains(&node) {
             settings.push(("process.roles", "controller".into()));
+        } else if self.has_one_voter && node > 0 {
+            settings.push(("process.roles", "broker".into()));
         }
         let mut layers = ConfigLayers::new();
         for (key, value) in settings {
@@ -566,6 +599,14 @@ impl Plan {
             config.log_retention_check_interval = Duration::from_secs(1);
             config.offsets_retention_check_interval = Duration::from_secs(1);
         }
+        if self.pace > 1 {
+            config.broker_heartbeat_interval = Duration::from_millis(self.session_ms / 3);
+            config.log_retention_check_interval = Duration::from_millis(25);
+        }
+        if self.has_one_voter {
+            config.offsets_topic_replication_factor = 1;
+            config.transaction_state_log_replication_factor = 1;
+        }
         config.broker_outlier_detection_enable = self.detects_outliers;
         config.auto_balance_enable = self.balances;
         if self.has_finite_disks {
@@ -582,6 +623,7 @@ impl Plan {
         config.offsets_topic_num_partitions = self.offsets_partitions;
         config.transaction_state_log_num_partitions = 1;
         // Short timeouts, so that they expire during a run.
+        config.broker_session_timeout = Duration::from_millis(self.session_ms);
         config.replica_lag_time_max = Duration::from_millis(self.lag_ms);
         config.leader_imbalance_check_interval_seconds = 1;
         config.log_cleaner_backoff = Duration::from_millis(500);

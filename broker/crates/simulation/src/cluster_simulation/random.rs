@@ -1,9 +1,19 @@
 //! Random choices, drawn from the simulation's seed.
 
+use std::cell::Cell;
 use std::ops::Range;
 use std::time::Duration;
 
 use corelog_runtime::{random_u64, sleep};
+
+thread_local! {
+    static PACE: Cell<u64> = const { Cell::new(1) };
+}
+
+/// Divides the length of every [`pause`] on this thread, so that faults and clients act more often.
+pub(super) fn set_pace(pace: u64) {
+    PACE.set(pace);
+}
 
 pub(super) fn draw(range: Range<u64>) -> u64 {
     range.start + random_u64() % (range.end - range.start)
@@ -25,7 +35,8 @@ pub(super) fn any<T>(choices: impl IntoIterator<Item = T>) -> Option<T> {
 }
 
 pub(super) async fn pause(millis: Range<u64>) {
-    pause_micros(millis.start * 1_000..millis.end * 1_000).await;
+    let unit = 1_000 / PACE.get();
+    pause_micros(millis.start * unit..millis.end * unit).await;
 }
 
 pub(super) async fn pause_micros(micros: Range<u64>) {

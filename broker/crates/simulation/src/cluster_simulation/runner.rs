@@ -16,7 +16,7 @@ use super::cluster::Cluster;
 use super::event_log::EventLog;
 use super::model::Counts;
 use super::plan::{Plan, id_of};
-use super::random::{once_in, pause};
+use super::random::{once_in, pause, set_pace};
 use super::waiting::poll;
 use super::{bad_disks, faults, progress, shard_moves};
 
@@ -87,6 +87,7 @@ pub(super) fn simulate(
     let run = AssertUnwindSafe(|| {
         World::run(seed, async |world| {
             let cluster = Cluster::new(world.clone(), shard_moves::vary(plan()), event_log.clone());
+            set_pace(cluster.plan.pace);
             select(test(&cluster), pin!(cluster.failed())).await;
             let mut counts = std::mem::take(&mut cluster.model().counts);
             counts.insert("steps", world.steps());
@@ -152,7 +153,8 @@ pub(super) async fn await_and_verify(cluster: &Rc<Cluster>, scenario: LocalBoxFu
     let of_load = of_load + STEPS_A_REQUEST_MAX * requests.unwrap_or(0);
     let moves = cluster.model().counts.get("slots changed").copied();
     let of_load = of_load + STEPS_A_SHARD_MOVE_MAX * moves.unwrap_or(0);
-    if steps > STEPS_A_SECOND_MAX * (age.as_secs() + 1) + STEPS_A_START_MAX * starts + of_load {
+    let of_time = STEPS_A_SECOND_MAX * cluster.plan.pace * (age.as_secs() + 1);
+    if steps > of_time + STEPS_A_START_MAX * starts + of_load {
         cluster.fail(format!("busy loop: {steps} steps in {age:?}"));
     }
 }

@@ -62,7 +62,7 @@ async fn read(
 ) -> Vec<FetchedRecord> {
     let (mut client, mut log) = (Client::new(cluster), Log::default());
     if cluster.state(partition_id).unwrap().leader.is_none() && once_in(2) {
-        moves::elect(&mut client, partition_id, true).await;
+        moves::elect_uncleanly(&mut client, partition_id, None).await;
     }
     let reading = async {
         let mut breaks = cluster.model().breaks(partition_id);

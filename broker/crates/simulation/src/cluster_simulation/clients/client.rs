@@ -149,15 +149,23 @@ impl Client {
     ) -> LocalBoxFuture<'a, Option<Response<Bytes>>> {
         Box::pin(async move {
             let mut turn = self.known_broker;
+            let mut has_timed_out = false;
             for tried in 0..tries {
                 let found = self.find(target).await;
                 if let Some(node) = found
                     && let Some(response) = self.call_node(node, request, payload).await
                 {
                     self.known_broker = self.known_broker.and(found);
-                    if !is_transient(error_of(&response.message)) {
+                    let error = error_of(&response.message);
+                    if has_timed_out && error == ErrorCode::None && !payload.is_empty() {
+                        self.cluster
+                            .model()
+                            .count("acknowledgements after a timeout");
+                    }
+                    if !is_transient(error) {
                         return Some(response);
                     }
+                    has_timed_out |= error == ErrorCode::RequestTimedOut;
                 } else if self.is_persistent {
                     self.coordinators.retain(|_, node| Some(*node) != found);
                     if found.is_none() || found == self.known_broker {

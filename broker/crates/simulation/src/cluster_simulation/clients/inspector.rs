@@ -155,7 +155,7 @@ async fn rescue(client: &mut Client) {
         for (index, state) in topic.indexed_partitions() {
             let partition_id = (topic.id, index);
             if has_no_candidate(state) && client.cluster.model().may_need_rescue(partition_id) {
-                moves::elect(client, partition_id, true).await;
+                moves::elect_uncleanly(client, partition_id, None).await;
             }
         }
     }

@@ -68,10 +68,11 @@ impl Log {
                         .or_default()
                         .push(self.records.len());
                 }
+                let number = (record.value).or_else(|| record.headers.into_iter().next()?.value);
                 self.records.push(FetchedRecord {
                     partition_id,
                     offset: record.offset,
-                    value: Value::from_le_bytes(*record.value.unwrap().first_chunk().unwrap()),
+                    value: Value::from_le_bytes(*number.unwrap().first_chunk().unwrap()),
                     producer: batch.producer_id(),
                     status: transaction
                         .map_or(TransactionStatus::Plain, |_| TransactionStatus::Open),

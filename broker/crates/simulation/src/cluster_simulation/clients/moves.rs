@@ -39,7 +39,7 @@ pub(super) async fn run(mut client: Client) {
                     reassign(&mut client, partition_id, None).await;
                 }
             }
-            3..5 => elect(&mut client, partition_id, false).await,
+            3..5 => elect_preferred(&mut client, partition_id).await,
             _ => {
                 let node = any(cluster.brokers()).unwrap();
                 drain(&mut client, node, Drain::any()).await;
@@ -124,7 +124,32 @@ pub(crate) async fn reassign(
     );
 }
 
-pub(crate) async fn elect(client: &mut Client, partition_id: PartitionId, unclean: bool) {
+/// Asks once for these replicas, and for the first to lead.
+pub(crate) async fn prefer(cluster: &Rc<Cluster>, partition_id: PartitionId, replicas: Vec<Node>) {
+    let mut client = Client::new(cluster);
+    reassign(&mut client, partition_id, Some(replicas)).await;
+    elect_preferred(&mut client, partition_id).await;
+}
+
+pub(crate) async fn elect_preferred(client: &mut Client, partition_id: PartitionId) {
+    elect(client, partition_id, false, None).await;
+}
+
+/// Without a `leader`, the controller chooses one.
+pub(crate) async fn elect_uncleanly(
+    client: &mut Client,
+    partition_id: PartitionId,
+    leader: Option<Node>,
+) {
+    elect(client, partition_id, true, leader).await;
+}
+
+async fn elect(
+    client: &mut Client,
+    partition_id: PartitionId,
+    unclean: bool,
+    leader: Option<Node>,
+) {
     let Some(topic) = name_of(client, partition_id) else {
         return;
     };
@@ -138,7 +163,7 @@ pub(crate) async fn elect(client: &mut Client, partition_id: PartitionId, unclea
         partitions: vec![Election {
             topic,
             partition: partition_id.1,
-            leader: None,
+            leader: leader.map(id_of),
         }],
     };
     if unclean {

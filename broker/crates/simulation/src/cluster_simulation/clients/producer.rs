@@ -6,7 +6,7 @@ use corelog_protocol::native::{
     InitProducerIdRequest, InitProducerIdResponse, ProducePartition, ProduceRequest,
     ProduceResponse,
 };
-use corelog_protocol::record::{BatchBuilder, ProducerStamp, split_batches};
+use corelog_protocol::record::{BatchBuilder, Header, ProducerStamp, split_batches};
 use corelog_protocol::{
     Acks, Compression, Durability, ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence,
     Timestamp,
@@ -53,7 +53,7 @@ pub(crate) struct Batch {
 }
 
 /// A non-idempotent producer, which never retries.
-pub(super) async fn run_plain(mut client: Client) {
+pub(crate) async fn run_plain(mut client: Client) {
     loop {
         let partition_id = client.any_partition("").await;
         let batch = Batch::new(&client, partition_id, None, None);
@@ -132,17 +132,39 @@ impl Batch {
         transaction: Option<(&'static str, Transaction)>,
         sizes: impl IntoIterator<Item = usize>,
     ) -> Self {
+        let records = sizes.into_iter().map(|size| (None, Some(size))).collect();
+        Self::of_records(client, partition_id, sequences, transaction, records)
+    }
+
+    /// Each record has a key, by default that of its number, and the size of its value, or none if it
+    /// is a tombstone.
+    pub(crate) fn of_records(
+        client: &Client,
+        partition_id: PartitionId,
+        sequences: Option<&mut Sequences>,
+        transaction: Option<(&'static str, Transaction)>,
+        records: Vec<(Option<u8>, Option<usize>)>,
+    ) -> Self {
         let mut batch = BatchBuilder::new(Compression::None, 128);
         let mut values = Vec::new();
-        for size in sizes {
-            let number = transaction.map(|(_, number)| number);
-            let value = client.cluster.model().records.send(partition_id, number);
-            let mut bytes = vec![1; size];
-            bytes[..size_of::<Value>()].copy_from_slice(&value.to_le_bytes());
+        for (key, size) in records {
+            let sent = &mut client.cluster.model().records;
+            let value = sent.send(partition_id, transaction.map(|(_, number)| number));
+            let key = key.unwrap_or(key_of(value));
+            sent.set_key(value, key, size.is_none());
+            let mut bytes = value.to_le_bytes().to_vec();
+            bytes.resize(size.unwrap_or(bytes.len()), 1);
+            // A tombstone's number is in a header.
+            let header = [Header {
+                key: "number",
+                value: Some(&bytes),
+            }];
+            let (bytes, headers) = match size {
+                Some(_) => (Some(&bytes[..]), &[][..]),
+                None => (None, &header[..]),
+            };
             let time = Timestamp::new(unix_millis());
-            batch
-                .append(time, Some(&[key_of(value)]), Some(&bytes), &[])
-                .unwrap();
+            batch.append(time, Some(&[key]), bytes, headers).unwrap();
             values.push(value);
         }
         let mut follows = None;
@@ -221,25 +243,17 @@ pub(crate) async fn send_unacknowledged(client: &mut Client, node: Node, batch: 
         transactional_id: None,
         partitions: &[batch.partition()],
     };
-    let crc = split_batches(&batch.bytes)
-        .next()
-        .unwrap()
-        .unwrap()
-        .header()
-        .crc
-        .get();
-    let name = client
-        .cluster
-        .model()
-        .name_of(batch.partition_id)
-        .to_owned();
-    client
-        .cluster
-        .model()
-        .records
-        .unappended
-        .insert((name, crc), batch.values.clone());
+    expect_append(client, batch);
     client.send_one_way(node, &request, &batch.bytes).await;
+}
+
+/// Has the model observe where a leader appends the batch, as if it were sent with acks=0.
+pub(crate) fn expect_append(client: &Client, batch: &Batch) {
+    let view = split_batches(&batch.bytes).next().unwrap().unwrap();
+    let mut model = client.cluster.model();
+    let name = model.name_of(batch.partition_id).to_owned();
+    let key = (name, view.header().crc.get());
+    model.records.unappended.insert(key, batch.values.clone());
 }
 
 /// Checks a produce response against the model, and returns whether it acknowledges the batch.

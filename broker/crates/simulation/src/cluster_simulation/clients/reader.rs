@@ -23,7 +23,11 @@ use super::client::{Client, Target};
 use super::log::Log;
 use super::unchecked;
 
-pub(crate) async fn run(mut client: Client) {
+pub(crate) async fn run(client: Client) {
+    run_pausing(client, 60).await;
+}
+
+pub(crate) async fn run_pausing(mut client: Client, longest_pause_ms: u64) {
     let mut positions: BTreeMap<PartitionId, Offset> = BTreeMap::new();
     loop {
         let partition_id = client.any_partition("").await;
@@ -44,7 +48,7 @@ pub(crate) async fn run(mut client: Client) {
             fetch(&mut client, (target, partition_id), &mut log, isolation, 0).await;
             *position = log.end;
         }
-        pause(1..60).await;
+        pause(1..longest_pause_ms).await;
     }
 }
 
@@ -268,7 +272,7 @@ pub(crate) async fn delete_below(
     let is_acknowledged =
         error.is_some_and(|it| client.expect("a deletion of records", it, &possible));
     if is_acknowledged {
-        client.cluster.model().count("deletions of records");
+        (client.cluster).verify(|model| model.deleted(partition_id, below));
     }
     is_acknowledged
 }

@@ -9,7 +9,6 @@ mod repaired_logs;
 
 use std::rc::Rc;
 
-use super::clients::client::Client;
 use super::clients::moves;
 use super::cluster::Cluster;
 use super::model::{ExitKind, PartitionId};
@@ -68,8 +67,7 @@ async fn crash(cluster: &Rc<Cluster>) {
 
 /// Asks once for a replica on every broker, and for `leader` to lead.
 async fn prefer(cluster: &Rc<Cluster>, id: PartitionId, leader: Node) {
-    let (mut client, mut replicas) = (Client::new(cluster), shuffled(cluster.nodes()));
+    let mut replicas = shuffled(cluster.nodes());
     replicas.sort_by_key(|it| *it != leader);
-    moves::reassign(&mut client, id, Some(replicas)).await;
-    moves::elect(&mut client, id, false).await;
+    moves::prefer(cluster, id, replicas).await;
 }

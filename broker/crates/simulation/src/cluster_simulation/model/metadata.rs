@@ -27,7 +27,7 @@ pub(crate) struct Metadata {
     voters: (u64, BTreeSet<BrokerId>),
     /// Voters whose removal was ever requested.
     unconfirmed_voters: BTreeSet<BrokerId>,
-    lost_disk: Option<Node>,
+    lost_disks: BTreeSet<Node>,
     deletion_requested: BTreeSet<String>,
     /// Whether a reassignment was ever requested.
     pub(crate) has_moves: bool,
@@ -126,7 +126,7 @@ impl Metadata {
             );
             for (index, (one, other)) in topic.partitions.iter().zip(&then.partitions).enumerate() {
                 let has_new_leader = other.leader.is_some() && other.leader != one.leader;
-                let may_move = topic.internal || self.has_moves || self.lost_disk.is_some();
+                let may_move = topic.internal || self.has_moves || !self.lost_disks.is_empty();
                 ensure!(
                     one.leader_epoch <= other.leader_epoch
                         && (!has_new_leader || one.leader_epoch < other.leader_epoch)
@@ -140,7 +140,7 @@ impl Metadata {
 
     /// Returns whether the term is new.
     pub(super) fn leads_term(&mut self, node: Node, term: u64) -> Result<bool, String> {
-        let leader = (node, self.lost_disk == Some(node));
+        let leader = (node, self.is_given_up(node));
         let before = self.terms.insert(term, leader);
         ensure!(
             before.is_none_or(|it| it == leader),
@@ -192,11 +192,11 @@ impl Metadata {
     }
 
     pub(crate) fn can_lose_a_disk(&self) -> bool {
-        self.lost_disk.is_none() && self.confirmed_voters().len() >= 3
+        self.lost_disks.is_empty() && self.confirmed_voters().len() >= 3
     }
 
     pub(crate) fn loses_its_disk(&mut self, node: Node) {
-        self.lost_disk = Some(node);
+        self.lost_disks.insert(node);
         self.applied.remove(&node);
     }
 
@@ -206,7 +206,7 @@ impl Metadata {
     }
 
     pub(crate) fn is_given_up(&self, node: Node) -> bool {
-        self.lost_disk == Some(node)
+        self.lost_disks.contains(&node)
     }
 
     pub(crate) fn may_be_deleted(&mut self, topic: &str) {

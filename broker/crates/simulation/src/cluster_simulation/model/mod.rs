@@ -7,6 +7,7 @@
 
 mod bad_disks;
 mod commands;
+mod follower_logs;
 mod groups;
 mod history;
 mod leaders;

@@ -44,7 +44,7 @@ pub(super) struct Partition {
     /// The highest offset in any DeleteRecords request, or the highest start that `retention.*` allows.
     pub(super) deletable_below: Offset,
     /// How many of the newest offsets retention must keep. `None` if it deletes nothing, or is tiered.
-    retained_offsets: Option<i64>,
+    pub(super) retained_offsets: Option<i64>,
     /// On a full disk a leader applies retention without waiting for its followers.
     pub(super) expires_on_full_disks: bool,
     /// The highest latest offset that ListOffsets has returned.
@@ -116,7 +116,10 @@ impl Partition {
             self.durabilities.push(config.durability);
         }
         let has = |name, value| topic.configs.get(name).is_some_and(|it| it == value);
-        self.is_compacted |= !topic.internal && has("cleanup.policy", "compact");
+        self.is_compacted |= !topic.internal
+            && ["compact", "compact,delete"]
+                .into_iter()
+                .any(|it| has("cleanup.policy", it));
         self.is_mirror = topic.mirror.is_some();
         self.may_be_unclean |= has("unclean.leader.election.enable", "true");
         if let Some(since) = state.recovering_since {

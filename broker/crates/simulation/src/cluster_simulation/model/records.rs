@@ -13,7 +13,7 @@ use super::{Model, PartitionId, ProcessRun, Transaction, ensure};
 /// The number of a record, which is also its content.
 pub(crate) type Value = usize;
 
-/// A record's key is its value modulo this.
+/// A record's key is its value modulo this, unless [another is set](Records::set_key).
 pub(crate) const KEYS: usize = 7;
 
 pub(crate) fn key_of(value: Value) -> u8 {
@@ -58,6 +58,8 @@ pub(crate) enum TransactionStatus {
 
 pub(super) struct Sent {
     partition_id: PartitionId,
+    key: u8,
+    is_tombstone: bool,
     pub(super) transaction: Option<Transaction>,
     observations: Vec<Observation>,
 }
@@ -65,6 +67,8 @@ pub(super) struct Sent {
 #[derive(Default)]
 pub(crate) struct Records {
     pub(super) sent: Vec<Sent>,
+    /// The record that was first acknowledged at acks=all, or read, at each offset.
+    committed: BTreeMap<(PartitionId, Offset), Value>,
     /// All leader changes but those after `failed_leaders` are planned, so acks=0 and acks=1 must
     /// be as safe as acks=all.
     pub(crate) are_moves_planned: bool,
@@ -83,10 +87,34 @@ impl Records {
     ) -> Value {
         self.sent.push(Sent {
             partition_id,
+            key: key_of(self.sent.len()),
+            is_tombstone: false,
             transaction,
             observations: Vec::new(),
         });
         self.sent.len() - 1
+    }
+
+    pub(crate) fn set_key(&mut self, value: Value, key: u8, is_tombstone: bool) {
+        (self.sent[value].key, self.sent[value].is_tombstone) = (key, is_tombstone);
+    }
+
+    /// The offset of each key's last tombstone: among those known to be committed, or else among all
+    /// that a leader has appended and that no other record is known to have replaced.
+    fn last_tombstones(&self, is_certain: bool) -> BTreeMap<(PartitionId, u8), Offset> {
+        let mut offsets = BTreeMap::new();
+        for (value, sent) in self.sent.iter().enumerate().filter(|it| it.1.is_tombstone) {
+            for offset in sent.observations.iter().map(|it| it.offset) {
+                let committed = self.committed.get(&(sent.partition_id, offset));
+                if committed.map_or(!is_certain, |it| *it == value) {
+                    let last = offsets
+                        .entry((sent.partition_id, sent.key))
+                        .or_insert(offset);
+                    *last = offset.max(*last);
+                }
+            }
+        }
+        offsets
     }
 }
 
@@ -144,14 +172,31 @@ impl Model {
             sent.observations.push(observation);
         }
         let partition = &self.partitions.0[&sent.partition_id];
+        if !observation.kind.is_committed() || !partition.is_lossless() {
+            return Ok(());
+        }
+        let (name, offset) = (&partition.name, observation.offset);
         let committed_end = partition.history.committed.end;
         ensure!(
-            !observation.kind.is_committed()
-                || observation.offset < committed_end
-                || !partition.is_lossless(),
-            "an offset is exposed before its commit: {} is committed below {committed_end}, and {value} has \
-             {observation:?}",
-            partition.name
+            offset < committed_end,
+            "an offset is exposed before its commit: {name} is committed below {committed_end}, and {value} has \
+             {observation:?}"
+        );
+        let first = *(self.records.committed.entry((sent.partition_id, offset))).or_insert(value);
+        ensure!(
+            first == value,
+            "a record of {name} is lost: offset {offset} was committed with {first}, and {value} has {observation:?}"
+        );
+        // A recopied log has no producer state for the records that were deleted before.
+        let is_other = |it: &&Observation| {
+            it.kind.is_committed()
+                && it.offset != offset
+                && it.offset.min(offset) >= partition.deletable_below
+        };
+        let other = sent.observations.iter().find(is_other);
+        ensure!(
+            other.is_none(),
+            "{name} holds a record twice: {value}, with {other:?} and {observation:?}"
         );
         Ok(())
     }
@@ -236,6 +281,8 @@ impl Model {
     /// Checks the final contents of all partitions. Each partition's records must be in offset
     /// order.
     pub(crate) fn check_records(&mut self, stored: &[FetchedRecord]) -> Result<(), String> {
+        // After a loss, other records may have taken these offsets.
+        (self.records.committed).retain(|(id, _), _| self.partitions.0[id].is_lossless());
         let mut found: BTreeMap<Value, &FetchedRecord> = BTreeMap::new();
         let mut last_of_producers = BTreeMap::new();
         let mut last_of_keys = BTreeMap::new();
@@ -253,13 +300,35 @@ impl Model {
                 before.is_none_or(|it| it.value < record.value),
                 "{name} holds records out of order: {before:?} and {record:?}"
             );
-            last_of_keys.insert((partition_id, key_of(record.value)), record.offset);
+            if record.status != TransactionStatus::Ended(TransactionOutcome::Abort) {
+                last_of_keys.insert(
+                    (partition_id, self.records.sent[record.value].key),
+                    record.offset,
+                );
+            }
         }
+        for ((partition_id, key), tombstone) in self.records.last_tombstones(true) {
+            let last = last_of_keys.get(&(partition_id, key));
+            let is_deleted = |it: &Offset| {
+                *it < tombstone
+                    && !self.records.sent[self.records.committed[&(partition_id, *it)]].is_tombstone
+            };
+            ensure!(
+                !last.is_some_and(is_deleted),
+                "a record of {} has outlived its tombstone: it is at {last:?}, and that was at {tombstone}",
+                self.name_of(partition_id)
+            );
+        }
+        let tombstones = self.records.last_tombstones(false);
         for value in 0..self.records.sent.len() {
             let (partition_id, offset) = (
                 self.records.sent[value].partition_id,
                 found.get(&value).map(|it| it.offset),
             );
+            let Sent {
+                key, transaction, ..
+            } = self.records.sent[value];
+            let is_uncommitted = transaction.is_some_and(|it| !self.transactions.is_committed(it));
             for observation in std::mem::take(&mut self.records.sent[value].observations) {
                 if observation.kind == ObservationKind::AcksOne {
                     self.check_leader_transfer(
@@ -273,7 +342,9 @@ impl Model {
                 }
                 let is_compacted_away = self.partitions.is_compacted(partition_id)
                     && offset.is_none()
-                    && last_of_keys.get(&(partition_id, key_of(value))) > Some(&observation.offset);
+                    && (last_of_keys.get(&(partition_id, key)) > Some(&observation.offset)
+                        || tombstones.get(&(partition_id, key)) >= Some(&observation.offset)
+                        || is_uncommitted);
                 let loss_reason = is_compacted_away.then_some("records compacted away");
                 let Some(loss_reason) =
                     loss_reason.or_else(|| self.loss_reason(partition_id, &observation))

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use corelog_protocol::Offset;
+use corelog_protocol::{LeaderEpoch, Offset};
 
 use super::super::plan::{Node, id_of};
 use super::{Model, PartitionId, ensure};
@@ -40,6 +40,23 @@ impl Model {
     pub(crate) fn may_skip(&self, id: PartitionId, offsets: Range<Offset>) -> bool {
         let partition = &self.partitions.0[&id];
         partition.is_compacted || partition.repairs.account_for(offsets)
+    }
+
+    /// Checks an acknowledged DeleteRecords. The start that a leader has reported binds every
+    /// electable replica.
+    pub(crate) fn deleted(&mut self, id: PartitionId, below: Offset) -> Result<(), String> {
+        self.count("deletions of records");
+        let partition = &self.partitions.0[&id];
+        let (start, _) = partition.history.shown_by(LeaderEpoch::new(i32::MAX));
+        ensure!(
+            start >= below
+                || partition.remote.is_some()
+                || partition.expires_on_full_disks
+                || !partition.is_lossless(),
+            "a deletion is acknowledged early: {} starts at {start}, not at {below}",
+            partition.name
+        );
+        Ok(())
     }
 
     /// Checks that there is a reason for a replica to begin at `start`.

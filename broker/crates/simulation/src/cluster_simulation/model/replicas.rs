@@ -15,6 +15,7 @@ use corelog_protocol::{Durability, LeaderEpoch, Offset};
 use corelog_replica::partition::PartitionOffsets;
 
 use super::super::plan::{Node, id_of};
+use super::follower_logs::LastSeen;
 use super::history::LogRange;
 use super::partitions::Partition;
 use super::{Model, PartitionId, ensure, true_time};
@@ -22,6 +23,7 @@ use super::{Model, PartitionId, ensure, true_time};
 #[derive(Default)]
 pub(crate) struct Replicas {
     logs: BTreeMap<(PartitionId, Node), Weak<PartitionLog>>,
+    last_seen: BTreeMap<(PartitionId, Node), LastSeen>,
     /// The partition that each node has last opened in a directory, since topics may share a name.
     directories: BTreeMap<(Node, String), PartitionId>,
     /// The CRC of every batch ever appended.
@@ -32,6 +34,7 @@ impl Replicas {
     /// Call when the node's process exits.
     pub(super) fn forget(&mut self, node: Node) {
         self.logs.retain(|(_, it), _| *it != node);
+        self.last_seen.retain(|(_, it), _| *it != node);
     }
 
     /// The node's open log. Read from it only on that node's machine.
@@ -68,6 +71,14 @@ impl Model {
         sizes.max().unwrap_or(0)
     }
 
+    /// Call once retention and DeleteRecords have ended, with all replicas open.
+    pub(crate) fn retains_all_from_now(&mut self, id: PartitionId) {
+        let seen = self.replicas.logs.range((id, 0)..=(id, Node::MAX));
+        let starts = seen.filter_map(|(_, log)| Some(log.upgrade()?.log_start_offset()));
+        let partition = self.partitions.0.get_mut(&id).unwrap();
+        (partition.retained_offsets, partition.deletable_below) = (None, starts.max().unwrap());
+    }
+
     pub(super) fn appended(&mut self, node: Node, batch: &ObservedBatch) -> Result<(), String> {
         let (offset, epoch, folder) = (batch.base_offset, batch.leader_epoch, &batch.folder);
         let id = self.replicas.directories[&(node, folder.clone())];
@@ -95,6 +106,17 @@ impl Model {
         if known.is_none() {
             let directory = (node, self.name_of(partition_id).to_owned());
             self.replicas.directories.insert(directory, partition_id);
+            if marks.high_watermark > log.log_start_offset() {
+                self.count("high watermarks recovered");
+            }
+        }
+        let now = LastSeen::new(log, marks);
+        let last_seen = self.replicas.last_seen.entry((partition_id, node));
+        if let Some(change) = last_seen.or_insert(now).advance(now, marks.leader_epoch)
+            && reported_start.is_none()
+            && self.partitions.0[&partition_id].is_lossless()
+        {
+            self.count(change);
         }
         self.partitions
             .has_grown_to(partition_id, log.log_end_offset());

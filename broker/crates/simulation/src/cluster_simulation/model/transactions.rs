@@ -25,6 +25,10 @@ impl Transactions {
         self.0.len() - 1
     }
 
+    pub(super) fn is_committed(&self, transaction: Transaction) -> bool {
+        self.0[transaction].outcome == Some(TransactionOutcome::Commit)
+    }
+
     pub(crate) fn commit_sent(&mut self, transaction: Transaction) {
         self.0[transaction].is_commit_sent = true;
     }

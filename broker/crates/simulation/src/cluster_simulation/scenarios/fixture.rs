@@ -153,7 +153,7 @@ impl Fixture {
         let cluster = Rc::clone(&self.cluster);
         within(&cluster, "the preferred leader", async {
             while self.state().leader != Some(id_of(node)) {
-                moves::elect(&mut self.client, self.partition_id, false).await;
+                moves::elect_preferred(&mut self.client, self.partition_id).await;
                 pause(20..50).await;
             }
         })

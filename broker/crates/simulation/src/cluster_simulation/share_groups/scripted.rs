@@ -416,7 +416,7 @@ impl Script {
                 pause(20..50).await;
             }
             while state().leader != Some(id_of(nodes[0])) {
-                moves::elect(&mut client, id, false).await;
+                moves::elect_preferred(&mut client, id).await;
                 pause(20..50).await;
             }
         })
