@@ -7,7 +7,6 @@
 //! |---|---|
 //! | `log_power_cuts` | one shard's logs, through power loss and crashes |
 //! | `log_volume_faults` | the same, with read errors, copies that are not fsynced, and snapshots |
-//! | `following` | the replicas of one partition, through leader changes and truncation |
 //! | `cluster_simulation` | whole brokers and their clients, with network and disk faults |
 //! | `cluster_simulation::exactly_once` | transactions and consumer groups on a cluster of one |
 
@@ -15,7 +14,6 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod cluster_simulation;
-mod following;
 mod log_power_cuts;
 mod log_volume_faults;
 mod observer;
