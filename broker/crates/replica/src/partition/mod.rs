@@ -545,7 +545,7 @@ impl Partition {
         self.inner.replica.borrow().offsets()
     }
 
-    /// Whether the partition's writer is appending or truncating. A failed simulation prints it.
+    /// Whether the partition's writer is appending or truncating.
     #[doc(hidden)]
     pub fn is_writing(&self) -> bool {
         self.inner.is_writing.get()
