@@ -293,6 +293,37 @@ fn no_metric_is_declared_twice() {
 }
 
 #[test]
+fn the_manual_lists_exactly_the_metrics_that_there_are() {
+    let dir = TempDir::new().unwrap();
+    // Some metrics exist only with TLS, and some only with an object store.
+    let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let keystore = dir.path().join("own.pem");
+    std::fs::write(&keystore, own.signing_key.serialize_pem() + &own.cert.pem()).unwrap();
+    let settings = format!(
+        "security.protocols = 'PLAINTEXT,SSL'\nssl.keystore.location = {keystore:?}\n\
+         remote.log.storage.system.enable = true"
+    );
+    let broker = BrokerProcess::start_with(dir.path(), 1, &settings);
+    let metrics = broker.metrics();
+    let declared = metrics.declared().into_iter();
+    let declared = BTreeSet::from_iter(declared.map(|it| it.trim_start_matches("corelog_")));
+
+    // Metrics stand in the first column of a table, or in a paragraph that lists them.
+    let manual = include_str!("../docs/metrics.md");
+    let (_, lists) = manual.split_once("## Health").unwrap();
+    let lists = lists
+        .lines()
+        .filter_map(|line| match line.strip_prefix('|') {
+            Some(row) => row.split('|').next(),
+            None => line.starts_with("Also: ").then_some(line),
+        });
+    let names = lists.flat_map(|it| it.split('`').skip(1).step_by(2));
+    let listed = BTreeSet::from_iter(names.map(|it| it.trim_end_matches("_total")));
+    let different = Vec::from_iter(declared.symmetric_difference(&listed));
+    assert!(different.is_empty(), "in only one of them: {different:?}");
+}
+
+#[test]
 fn directories_in_the_quarantine_are_counted_for_as_long_as_they_lie_there() {
     let dir = TempDir::new().unwrap();
     let broker = used_broker(&dir);

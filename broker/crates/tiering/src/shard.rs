@@ -12,7 +12,8 @@ use corelog_metadata::MetadataImage;
 use corelog_metadata::command::RemoteProposal;
 use corelog_replica::partition::{HistorySource, Partition, RemoteLog, Tier};
 use corelog_runtime::{Instant, Notify, Semaphore, now, oneshot};
-use corelog_telemetry::metrics::{Counter, ShardSnapshot};
+use corelog_telemetry::metrics;
+use corelog_telemetry::metrics::{AddMetric, Counter, ShardSnapshot};
 use corelog_types::{NetworkTraffic, TopicPartition};
 
 use crate::RemoteStore;
@@ -200,70 +201,33 @@ impl ShardTiering {
             pending_bytes += leadership.leader.pending_bytes();
         }
         let stats = &self.stats;
-        snapshot.counters.extend([
-            (
-                "remote_copy_bytes",
-                "Bytes put into the object store.",
-                stats.copy_bytes.get(),
-            ),
-            (
-                "remote_copy_errors",
-                "Uploads that failed, and are tried again.",
-                stats.copy_errors.get(),
-            ),
-            (
-                "remote_fetch_bytes",
-                "Bytes of records downloaded from the object store.",
-                stats.fetch_bytes.get(),
-            ),
-            (
-                "remote_fetch_requests",
-                "Requests to the object store for readers' records and their trailers.",
-                stats.fetch_requests.get(),
-            ),
-            (
-                "remote_fetch_errors",
-                "Downloads that failed, or found an object missing or damaged.",
-                stats.fetch_errors.get(),
-            ),
-            (
-                "remote_deleted_objects",
-                "Objects that leaders deleted: expired, or left by a deposed leader.",
-                stats.deleted_objects.get(),
-            ),
-            (
-                "remote_delete_errors",
-                "Sweeps that failed in the object store.",
-                stats.delete_errors.get(),
-            ),
-            (
-                "remote_merged_objects",
-                "Small objects that leaders merged into larger ones.",
-                stats.merged_objects.get(),
-            ),
-        ]);
-        snapshot.gauges.extend([
-            (
-                "remote_list_memory_bytes",
-                "The leaders' lists of objects in memory.",
-                self.list_bytes.get() as u64,
-            ),
-            (
-                "remote_lag_seconds",
-                "For how long records that are due have been waiting for their upload.",
-                lag.as_secs(),
-            ),
-            (
-                "remote_pending_bytes",
-                "Bytes of the tiered partitions led here that are only on the disks, due or not.",
-                pending_bytes,
-            ),
-            (
-                "remote_read_memory_bytes",
-                "Downloaded records in memory, beside the buffer pool.",
-                self.cache.used_bytes() as u64,
-            ),
-        ]);
+        metrics! {
+            to snapshot;
+            /// Bytes put into the object store.
+            counter remote_copy_bytes = stats.copy_bytes.get();
+            /// Uploads that failed, and are tried again.
+            counter remote_copy_errors = stats.copy_errors.get();
+            /// Bytes of records downloaded from the object store.
+            counter remote_fetch_bytes = stats.fetch_bytes.get();
+            /// Requests to the object store for readers' records and their trailers.
+            counter remote_fetch_requests = stats.fetch_requests.get();
+            /// Downloads that failed, or found an object missing or damaged.
+            counter remote_fetch_errors = stats.fetch_errors.get();
+            /// Objects that leaders deleted: expired, or left by a deposed leader.
+            counter remote_deleted_objects = stats.deleted_objects.get();
+            /// Sweeps that failed in the object store.
+            counter remote_delete_errors = stats.delete_errors.get();
+            /// Small objects that leaders merged into larger ones.
+            counter remote_merged_objects = stats.merged_objects.get();
+            /// The leaders' lists of objects in memory.
+            gauge remote_list_memory_bytes = self.list_bytes.get();
+            /// For how long records that are due have been waiting for their upload.
+            gauge remote_lag_seconds = lag.as_secs();
+            /// Bytes of the tiered partitions led here that are only on the disks, due or not.
+            gauge remote_pending_bytes = pending_bytes;
+            /// Downloaded records in memory, beside the buffer pool.
+            gauge remote_read_memory_bytes = self.cache.used_bytes();
+        }
     }
 
     pub(crate) fn image(&self) -> Arc<MetadataImage> {

@@ -6,3 +6,4 @@ pub(crate) mod replica_logs;
 pub(crate) mod sent;
 pub(crate) mod snapshot;
 pub(crate) mod stats;
+mod storage_metrics;

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use corelog_coordinator::share::{Acknowledgement, Acquired};
 use corelog_runtime::{Instant, now};
-use corelog_telemetry::metrics::{Counter, LabeledSnapshot, ShardSnapshot};
+use corelog_telemetry::metrics;
+use corelog_telemetry::metrics::{AddMetric, Counter, LabeledSnapshot, ShardSnapshot};
 use corelog_types::{ApiError, GroupId, TopicPartition};
 
 use super::ShareGroups;
@@ -99,56 +100,16 @@ impl ShareGroups {
     }
 
     pub(crate) fn add_metrics(&self, snapshot: &mut ShardSnapshot) {
-        let metrics = &self.metrics;
-        snapshot.counters.extend([
-            (
-                "share_records_acquired",
-                "Records delivered to members of share groups.",
-                metrics.acquired.get(),
-            ),
-            (
-                "share_records_redelivered",
-                "Deliveries to share groups that were not a record's first.",
-                metrics.redelivered.get(),
-            ),
-            (
-                "share_locks_expired",
-                "Records that were not acknowledged within share.record.lock.duration.ms.",
-                metrics.locks_expired.get(),
-            ),
-            (
-                "share_state_loads",
-                "Times that a partition's leader loaded a share group's state.",
-                metrics.loads.get(),
-            ),
-            (
-                "share_state_writes",
-                "Times that a partition's leader wrote a share group's state.",
-                metrics.writes.get(),
-            ),
-            (
-                "share_state_write_failures",
-                "Writes of a share group's state that failed, and ended the partition's locks.",
-                metrics.write_failures.get(),
-            ),
-            (
-                "share_dead_letters",
-                "Dead letters appended.",
-                metrics.dead_letters.get(),
-            ),
-            (
-                "share_dead_letters_dropped",
-                "Dead letters that their topic could not take. The log says why.",
-                metrics.dead_letters_dropped.get(),
-            ),
-        ]);
         let mut acknowledged = LabeledSnapshot {
             name: "share_records_acknowledged",
             help: "Records that members of share groups acknowledged, by type.",
             label: "type",
             values: Default::default(),
         };
-        for (name, counter) in ACKNOWLEDGE_TYPES.into_iter().zip(&metrics.acknowledged) {
+        for (name, counter) in ACKNOWLEDGE_TYPES
+            .into_iter()
+            .zip(&self.metrics.acknowledged)
+        {
             acknowledged.values.insert(name, counter.get());
         }
         snapshot.labeled.push(acknowledged);
@@ -157,17 +118,40 @@ impl ShareGroups {
             partitions += 1;
             locked += leader.locked_records();
         }
-        snapshot.gauges.extend([
-            ("share_partitions", "Partitions in use by share groups, counted once for each group.", partitions),
-            ("share_records_locked", "Records that members of share groups hold now.", locked.unsigned_abs()),
-            ("share_memory_bytes", "Memory of share groups' locks and sessions. Its limit is an eighth of shard.memory.bytes.", self.memory.used() as u64),
-        ]);
+        let metrics = &self.metrics;
+        metrics! {
+            to snapshot;
+            /// Records delivered to members of share groups.
+            counter share_records_acquired = metrics.acquired.get();
+            /// Deliveries to share groups that were not a record's first.
+            counter share_records_redelivered = metrics.redelivered.get();
+            /// Records that were not acknowledged within share.record.lock.duration.ms.
+            counter share_locks_expired = metrics.locks_expired.get();
+            /// Times that a partition's leader loaded a share group's state.
+            counter share_state_loads = metrics.loads.get();
+            /// Times that a partition's leader wrote a share group's state.
+            counter share_state_writes = metrics.writes.get();
+            /// Writes of a share group's state that failed, and ended the partition's locks.
+            counter share_state_write_failures = metrics.write_failures.get();
+            /// Dead letters appended.
+            counter share_dead_letters = metrics.dead_letters.get();
+            /// Dead letters that their topic could not take. The log says why.
+            counter share_dead_letters_dropped = metrics.dead_letters_dropped.get();
+            /// Partitions in use by share groups, counted once for each group.
+            gauge share_partitions = partitions;
+            /// Records that members of share groups hold now.
+            gauge share_records_locked = locked.unsigned_abs();
+            /// Memory of share groups' locks and sessions. Its limit is an eighth of
+            /// shard.memory.bytes.
+            gauge share_memory_bytes = self.memory.used();
+        }
         // All shards share one count.
         if snapshot.shard.get() == 0 {
-            let sessions = self.broker().counts.get() as u64;
-            snapshot
-                .gauges
-                .push(("share_sessions", "The broker's share sessions.", sessions));
+            metrics! {
+                to snapshot;
+                /// The broker's share sessions.
+                gauge share_sessions = self.broker().counts.get();
+            }
         }
     }
 }

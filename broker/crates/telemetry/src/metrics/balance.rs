@@ -1,9 +1,7 @@
 //! Metrics of automatic balancing and the disks' forecasts, which are the active controller's work.
 
-use std::fmt;
-
-use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
-use prometheus_client::metrics::MetricType;
+use super::Exposition;
+use crate::metrics;
 
 #[derive(Clone, Debug, Default)]
 pub struct BalanceStats {
@@ -33,61 +31,37 @@ pub struct RuleStats {
 }
 
 impl BalanceStats {
-    pub(super) fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let help = "1 if this node, as the controller, would move replicas and leaders by itself.";
-        encoder
-            .encode_descriptor("balance_enabled", help, None, MetricType::Gauge)?
-            .encode_gauge(&u64::from(self.is_enabled))?;
-        let help = "Rounds of balancing that this node has completed as the controller.";
-        encoder
-            .encode_descriptor("balance_rounds", help, None, MetricType::Counter)?
-            .encode_counter::<NoLabelSet, _, u64>(&self.rounds, None)?;
-        let help =
-            "1 on the controller for a rule of balancing that it cannot meet without an operator.";
-        let mut unmet =
-            encoder.encode_descriptor("balance_unmet", help, None, MetricType::Gauge)?;
-        for it in &self.rules {
-            unmet
-                .encode_family(&[("rule", it.rule)])?
-                .encode_gauge(&u64::from(it.is_unmet))?;
+    pub(super) fn add_metrics(&self, page: &mut Exposition<'_>) {
+        let moves = self.rules.iter().flat_map(|it| {
+            [
+                (it.rule, "started", it.started),
+                (it.rule, "cancelled", it.cancelled),
+            ]
+        });
+        let full_in = self
+            .forecasts
+            .iter()
+            .map(|it| (it.broker, it.full_in_seconds));
+        let growth = self.forecasts.iter().flat_map(|it| {
+            it.topics
+                .iter()
+                .map(|(topic, rate)| (it.broker, topic, *rate))
+        });
+        metrics! {
+            to page;
+            /// 1 if this node, as the controller, would move replicas and leaders by itself.
+            gauge balance_enabled = self.is_enabled;
+            /// Rounds of balancing that this node has completed as the controller.
+            counter balance_rounds = self.rounds;
+            /// 1 on the controller for a rule of balancing that it cannot meet without an operator.
+            gauge balance_unmet by (rule) = self.rules.iter().map(|it| (it.rule, it.is_unmet));
+            /// Moves that the controller has started or cancelled by itself.
+            counter balance_moves by (rule, event) = moves;
+            /// On the controller: the time until a broker's disk is full at its topics' growth; at
+            /// most a year.
+            gauge disk_full_in_seconds by (broker) = full_in;
+            /// On the controller: how fast the topics grow that add the most to a broker's disk.
+            gauge disk_growth_bytes_per_second by (broker, topic) = growth;
         }
-        let help = "Moves that the controller has started or cancelled by itself.";
-        let mut moves =
-            encoder.encode_descriptor("balance_moves", help, None, MetricType::Counter)?;
-        for it in &self.rules {
-            for (event, count) in [("started", it.started), ("cancelled", it.cancelled)] {
-                moves
-                    .encode_family(&[("rule", it.rule), ("event", event)])?
-                    .encode_counter::<NoLabelSet, _, u64>(&count, None)?;
-            }
-        }
-        self.encode_forecasts(encoder)
-    }
-
-    fn encode_forecasts(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let help = "On the controller: the time until a broker's disk is full at its topics' growth; at most a year.";
-        let mut full_in =
-            encoder.encode_descriptor("disk_full_in_seconds", help, None, MetricType::Gauge)?;
-        for it in &self.forecasts {
-            full_in
-                .encode_family(&[("broker", &*it.broker.to_string())])?
-                .encode_gauge(&it.full_in_seconds)?;
-        }
-        let help =
-            "On the controller: how fast the topics grow that add the most to a broker's disk.";
-        let mut growth = encoder.encode_descriptor(
-            "disk_growth_bytes_per_second",
-            help,
-            None,
-            MetricType::Gauge,
-        )?;
-        for it in &self.forecasts {
-            for (topic, rate) in &it.topics {
-                growth
-                    .encode_family(&[("broker", &*it.broker.to_string()), ("topic", &**topic)])?
-                    .encode_gauge(rate)?;
-            }
-        }
-        Ok(())
     }
 }

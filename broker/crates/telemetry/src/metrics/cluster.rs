@@ -1,13 +1,7 @@
 //! Cluster-level metrics and health, reported by the metadata thread.
 
-use std::fmt;
-
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
-use prometheus_client::metrics::MetricType;
-
-use super::BalanceStats;
-use crate::Trouble;
+use super::{BalanceStats, Exposition};
+use crate::{Trouble, metrics};
 
 /// The cluster as this node sees it at one moment.
 #[derive(Clone, Debug, Default)]
@@ -53,126 +47,56 @@ pub struct ControllerStats {
     pub left: u64,
 }
 
-impl Collector for ClusterSnapshot {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let gauges = [
-            (
-                "controller_active",
-                "1 on the node that is the controller. The sum over a cluster should be 1.",
-                u64::from(self.is_controller),
-            ),
-            (
-                "metadata_lag_records",
-                "Records of the metadata that are committed, and that not all shards here have applied.",
-                self.lag_records,
-            ),
-            (
-                "offline_partitions",
-                "Partitions of the cluster that have no leader.",
-                self.partitions.offline,
-            ),
-            (
-                "draining_brokers",
-                "Brokers that an operator has drained. They lead only what no other broker can.",
-                self.draining_brokers,
-            ),
-            (
-                "feature_level",
-                "What the brokers may write. `corelog cluster upgrade --finalize` raises it.",
-                self.feature_level.into(),
-            ),
-        ];
-        for (name, help, value) in gauges {
-            let mut gauge = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-            gauge.encode_gauge(&value)?;
-        }
-        let help = "How far this node's system clock is ahead of the cluster's time; negative if it is behind. 0 within 5 s of most nodes.";
-        encoder
-            .encode_descriptor("clock_offset_seconds", help, None, MetricType::Gauge)?
-            .encode_gauge(&(self.clock_offset_ms / 1000))?;
-        let help = "For how long some work of this node in the object store has kept failing.";
-        encoder
-            .encode_descriptor("remote_failing_seconds", help, None, MetricType::Gauge)?
-            .encode_gauge(&self.remote_failing_seconds)?;
-        let help = "Registered brokers: those that are live, and those that are fenced.";
-        let mut brokers = encoder.encode_descriptor("brokers", help, None, MetricType::Gauge)?;
-        for (state, count) in [("live", self.live_brokers), ("fenced", self.fenced_brokers)] {
-            brokers
-                .encode_family(&[("state", state)])?
-                .encode_gauge(&count)?;
-        }
-        let help = "1 for a broker that is demoted as an outlier. Every node tells the same.";
-        let mut demoted =
-            encoder.encode_descriptor("broker_demoted", help, None, MetricType::Gauge)?;
-        for (broker, cause) in &self.demotions {
-            let broker = broker.to_string();
-            let labels = [
-                ("broker", broker.as_str()),
-                ("cause", cause.unwrap_or("none")),
+impl ClusterSnapshot {
+    pub(super) fn add_metrics(&self, page: &mut Exposition<'_>) {
+        let (partitions, decided) = (self.partitions, self.decided);
+        let demotions = self
+            .demotions
+            .iter()
+            .map(|(broker, cause)| (broker, cause.unwrap_or("none"), cause.is_some()));
+        metrics! {
+            to page;
+            /// 1 on the node that is the controller. The sum over a cluster should be 1.
+            gauge controller_active = self.is_controller;
+            /// Records of the metadata that are committed, and that not all shards here have
+            /// applied.
+            gauge metadata_lag_records = self.lag_records;
+            /// Partitions of the cluster that have no leader.
+            gauge offline_partitions = partitions.offline;
+            /// Brokers that an operator has drained. They lead only what no other broker can.
+            gauge draining_brokers = self.draining_brokers;
+            /// What the brokers may write. `corelog cluster upgrade --finalize` raises it.
+            gauge feature_level = u64::from(self.feature_level);
+            /// How far this node's system clock is ahead of the cluster's time; negative if it is
+            /// behind. 0 within 5 s of most nodes.
+            gauge clock_offset_seconds = self.clock_offset_ms / 1000;
+            /// For how long some work of this node in the object store has kept failing.
+            gauge remote_failing_seconds = self.remote_failing_seconds;
+            /// Registered brokers: those that are live, and those that are fenced.
+            gauge brokers by (state) = [("live", self.live_brokers), ("fenced", self.fenced_brokers)];
+            /// 1 for a broker that is demoted as an outlier. Every node tells the same.
+            gauge broker_demoted by (broker, cause) = demotions;
+            /// Partitions of the cluster that have no leader, too few replicas in sync for
+            /// acks=all, a replica that is not in sync, a leader that may have lacked records, or
+            /// replicas on the move. Every node tells the same.
+            gauge cluster_partitions by (state) = [
+                ("offline", partitions.offline),
+                ("under_min_isr", partitions.under_min_in_sync),
+                ("under_replicated", partitions.under_replicated),
+                ("recovering", partitions.recovering),
+                ("reassigning", partitions.reassigning),
             ];
-            demoted
-                .encode_family(&labels)?
-                .encode_gauge(&u64::from(cause.is_some()))?;
+            /// New leaders of partitions, counted by the controller: the old one handed over, or
+            /// went away, or the new one may lack acknowledged records.
+            counter elections by (kind) = [
+                ("handover", decided.leader_transfers),
+                ("clean", decided.clean_elections),
+                ("unclean", decided.unclean_elections),
+            ];
+            /// Replicas that joined or left an in-sync set, counted by the controller. While no
+            /// broker restarts, both should stand still.
+            counter isr_changes by (change) = [("expand", decided.joined), ("shrink", decided.left)];
         }
-        self.partitions.encode(&mut encoder)?;
-        self.balance.encode(&mut encoder)?;
-        self.decided.encode(&mut encoder)
-    }
-}
-
-impl PartitionStates {
-    fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let help = "Partitions of the cluster that have no leader, too few replicas in sync for acks=all, a replica that is \
-                    not in sync, a leader that may have lacked records, or replicas on the move. Every node tells the same.";
-        let mut gauge =
-            encoder.encode_descriptor("cluster_partitions", help, None, MetricType::Gauge)?;
-        for (state, count) in [
-            ("offline", self.offline),
-            ("under_min_isr", self.under_min_in_sync),
-            ("under_replicated", self.under_replicated),
-            ("recovering", self.recovering),
-            ("reassigning", self.reassigning),
-        ] {
-            gauge
-                .encode_family(&[("state", state)])?
-                .encode_gauge(&count)?;
-        }
-        Ok(())
-    }
-}
-
-impl ControllerStats {
-    fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let elections = [
-            ("handover", self.leader_transfers),
-            ("clean", self.clean_elections),
-            ("unclean", self.unclean_elections),
-        ];
-        let changes = [("expand", self.joined), ("shrink", self.left)];
-        let families = [
-            (
-                "elections",
-                "New leaders of partitions, counted by the controller: the old one handed over, or went away, or the new one \
-                 may lack acknowledged records.",
-                "kind",
-                &elections[..],
-            ),
-            (
-                "isr_changes",
-                "Replicas that joined or left an in-sync set, counted by the controller. While no broker restarts, both \
-                 should stand still.",
-                "change",
-                &changes[..],
-            ),
-        ];
-        for (name, help, label, counts) in families {
-            let mut counter = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-            for (value, count) in counts {
-                counter
-                    .encode_family(&[(label, *value)])?
-                    .encode_counter::<NoLabelSet, _, u64>(count, None)?;
-            }
-        }
-        Ok(())
+        self.balance.add_metrics(page);
     }
 }

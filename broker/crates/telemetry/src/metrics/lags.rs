@@ -1,13 +1,12 @@
 //! Follower lag for the partitions that this broker leads.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::time::Duration;
 
 use corelog_protocol::BrokerId;
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::DescriptorEncoder;
-use prometheus_client::metrics::MetricType;
+
+use super::Exposition;
+use crate::metrics;
 
 /// How far a follower is behind its leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,30 +26,17 @@ impl FollowerLags {
         all.bytes += lag.bytes;
         all.time = all.time.max(lag.time);
     }
-}
 
-impl Collector for FollowerLags {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        if self.0.is_empty() {
-            return Ok(());
+    pub(super) fn add_metrics(&self, page: &mut Exposition<'_>) {
+        let lags =
+            |value: fn(&Lag) -> f64| self.0.iter().map(move |(id, lag)| (id.get(), value(lag)));
+        metrics! {
+            to page;
+            /// Bytes that a broker lacks of the partitions that are led here.
+            gauge replica_lag_bytes by (broker) = lags(|lag| lag.bytes as f64);
+            /// The longest time for which a broker has lacked records of a partition that is led
+            /// here.
+            gauge replica_lag_seconds by (broker) = lags(|lag| lag.time.as_secs_f64());
         }
-        let mut gauge = |name, help, value: fn(&Lag) -> f64| {
-            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-            for (broker, lag) in &self.0 {
-                let labels = [("broker", broker.get())];
-                family.encode_family(&labels)?.encode_gauge(&value(lag))?;
-            }
-            Ok::<_, fmt::Error>(())
-        };
-        gauge(
-            "replica_lag_bytes",
-            "Bytes that a broker lacks of the partitions that are led here.",
-            |lag| lag.bytes as f64,
-        )?;
-        gauge(
-            "replica_lag_seconds",
-            "The longest time for which a broker has lacked records of a partition that is led here.",
-            |lag| lag.time.as_secs_f64(),
-        )
     }
 }

@@ -1,10 +1,7 @@
 //! The metrics that show how a node's memory is divided among its uses.
 
-use std::fmt;
-
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::DescriptorEncoder;
-use prometheus_client::metrics::MetricType;
+use super::Exposition;
+use crate::metrics;
 
 /// All in bytes.
 #[derive(Debug)]
@@ -15,38 +12,20 @@ pub struct MemoryStats {
     pub uploads: u64,
 }
 
-impl Collector for MemoryStats {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        for (name, help, bytes) in [
-            (
-                "memory_limit_bytes",
-                "The least of the machine's memory, the container's and memory.limit.bytes, at startup.",
-                self.limit,
-            ),
-            (
-                "memory_resident_bytes",
-                "The process's resident memory, without its code.",
-                self.resident,
-            ),
-            (
-                "remote_upload_memory_bytes",
-                "Memory that uploads and merges have reserved.",
-                self.uploads,
-            ),
-        ] {
-            encoder
-                .encode_descriptor(name, help, None, MetricType::Gauge)?
-                .encode_gauge(&bytes)?;
+impl MemoryStats {
+    pub(super) fn add_metrics(&self, page: &mut Exposition<'_>) {
+        metrics! {
+            to page;
+            /// The least of the machine's memory, the container's and memory.limit.bytes, at
+            /// startup.
+            gauge memory_limit_bytes = self.limit;
+            /// The process's resident memory, without its code.
+            gauge memory_resident_bytes = self.resident;
+            /// Memory that uploads and merges have reserved.
+            gauge remote_upload_memory_bytes = self.uploads;
+            /// Memory that is set aside for each part. The sum should not exceed
+            /// memory_limit_bytes.
+            gauge memory_account_bytes by (part) = self.parts.iter().copied();
         }
-        let help =
-            "Memory that is set aside for each part. The sum should not exceed memory_limit_bytes.";
-        let mut parts =
-            encoder.encode_descriptor("memory_account_bytes", help, None, MetricType::Gauge)?;
-        for (part, bytes) in &self.parts {
-            parts
-                .encode_family(&[("part", *part)])?
-                .encode_gauge(bytes)?;
-        }
-        Ok(())
     }
 }

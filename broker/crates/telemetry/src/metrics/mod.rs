@@ -6,6 +6,7 @@
 mod balance;
 mod cell;
 mod cluster;
+mod exposition;
 mod findings;
 mod lags;
 mod memory;
@@ -16,6 +17,9 @@ mod requests;
 mod shard_metrics;
 mod shard_sums;
 mod stats;
+mod table;
+
+use exposition::{Exposition, Labeled};
 
 pub use balance::{BalanceStats, ForecastStats, RuleStats};
 pub use cell::{Counter, Gauge, Histogram, HistogramSnapshot, LabeledCounter};
@@ -30,3 +34,4 @@ pub use shard_metrics::{AddedMetrics, LabeledSnapshot, ShardMetrics, ShardSnapsh
 pub use stats::{
     CommittedOffset, ForwardedFetchStats, GroupLags, PartitionStats, Sent, ShardStats,
 };
+pub use table::AddMetric;

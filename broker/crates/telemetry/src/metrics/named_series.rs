@@ -1,67 +1,18 @@
 //! Per-topic, per-partition and per-group series, capped by `metrics.series.max`.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
-use prometheus_client::metrics::MetricType;
+use corelog_protocol::{Offset, PartitionIndex};
 
-use super::{GroupLags, PartitionStats, ShardStats};
+use super::stats::Lags;
+use super::{Exposition, GroupLags, PartitionStats, ShardStats};
+use crate::metrics;
 use crate::printable::printable_label;
 
-/// A metric's name (without `corelog_`), help text and accessor.
-type PartitionMetric = (&'static str, &'static str, fn(&PartitionStats) -> u64);
-
-const TOPIC_TRAFFIC: [PartitionMetric; 4] = [
-    (
-        "topic_produce_bytes",
-        "Bytes of record batches appended to a topic.",
-        |partition| partition.produce_bytes,
-    ),
-    (
-        "topic_produce_records",
-        "Records appended to a topic.",
-        |partition| partition.produce_records,
-    ),
-    (
-        "topic_fetch_bytes",
-        "Bytes of record batches of a topic sent to readers.",
-        |partition| partition.fetch_bytes,
-    ),
-    (
-        "topic_fetch_records",
-        "Records of a topic sent to readers. Those that compaction removed count among them.",
-        |partition| partition.fetch_records,
-    ),
-];
-
-const TOPIC_SIZE: PartitionMetric = (
-    "topic_size_bytes",
-    "What a topic holds. If it grows without end: retention.ms and retention.bytes bound it.",
-    |partition| partition.size_bytes,
-);
-
-const PARTITION_METRICS: [PartitionMetric; 3] = [
-    (
-        "partition_log_start_offset",
-        "The first offset that a partition still has.",
-        |partition| partition.log_start_offset.get().unsigned_abs(),
-    ),
-    (
-        "partition_log_end_offset",
-        "The offset that a partition gives its next record. Its rate is that of the partition's records.",
-        |partition| partition.log_end_offset.get().unsigned_abs(),
-    ),
-    (
-        "partition_size_bytes",
-        "What a partition holds.",
-        |partition| partition.size_bytes,
-    ),
-];
-
-const SERIES_PER_TOPIC: usize = TOPIC_TRAFFIC.len() + 1;
+/// The rows of `add_metrics` by topic, and by topic and partition.
+const SERIES_PER_TOPIC: usize = 5;
+const SERIES_PER_PARTITION: usize = 3;
 
 /// Topics and groups, sorted by name. One whose series do not all fit is omitted and counted.
 #[derive(Debug, Default)]
@@ -140,8 +91,7 @@ impl NamedSeries {
         }
         let omitted_by_shards: usize = shards.iter().map(|shard| shard.committed_left_out).sum();
         let groups_left_out = budget.take_left_out() + omitted_by_shards + groups.left_out;
-        by_partition
-            .retain(|_, partitions| budget.take(PARTITION_METRICS.len() * partitions.len()));
+        by_partition.retain(|_, partitions| budget.take(SERIES_PER_PARTITION * partitions.len()));
         Self {
             topics,
             groups,
@@ -153,93 +103,73 @@ impl NamedSeries {
             ],
         }
     }
+
+    pub(super) fn add_metrics(&self, page: &mut Exposition<'_>) {
+        let offset = |offset: Offset| offset.get().unsigned_abs();
+        metrics! {
+            to page;
+            /// Bytes of record batches appended to a topic.
+            counter topic_produce_bytes by (topic) = self.sums(|it| it.produce_bytes);
+            /// Records appended to a topic.
+            counter topic_produce_records by (topic) = self.sums(|it| it.produce_records);
+            /// Bytes of record batches of a topic sent to readers.
+            counter topic_fetch_bytes by (topic) = self.sums(|it| it.fetch_bytes);
+            /// Records of a topic sent to readers. Those that compaction removed count among them.
+            counter topic_fetch_records by (topic) = self.sums(|it| it.fetch_records);
+            /// What a topic holds. If it grows without end: retention.ms and retention.bytes bound
+            /// it.
+            gauge topic_size_bytes by (topic) = self.sums(|it| it.size_bytes);
+            /// The first offset that a partition still has.
+            gauge partition_log_start_offset by (topic, partition) =
+                self.each(&|it| offset(it.log_start_offset));
+            /// The offset that a partition gives its next record. Its rate is that of the
+            /// partition's records.
+            gauge partition_log_end_offset by (topic, partition) =
+                self.each(&|it| offset(it.log_end_offset));
+            /// What a partition holds.
+            gauge partition_size_bytes by (topic, partition) = self.each(&|it| it.size_bytes);
+            /// Records that a group has not committed yet. If it grows: the group needs more
+            /// members, up to one for each partition, or faster ones.
+            gauge group_lag_records by (group, topic, partition) = each_lag(&self.groups.consumer);
+            /// Records that a share group has not finished yet. If it grows: the group needs more
+            /// members, or faster ones.
+            gauge share_group_lag_records by (group, topic, partition) = each_lag(&self.groups.share);
+            /// Partitions that are missing from the lag of groups, because their leaders or
+            /// coordinators did not respond, or because a share group awaits its start.
+            gauge group_lag_unknown_partitions = self.groups.unknown;
+            /// Series of topics, groups or partitions that are missing here because there would be
+            /// more than metrics.series.max.
+            gauge series_left_out by (of) = self.left_out;
+        }
+    }
+
+    fn sums(&self, value: fn(&PartitionStats) -> u64) -> impl Iterator<Item = (&str, u64)> {
+        let topics = self.topics.iter();
+        topics.map(move |(topic, partitions)| (&**topic, partitions.iter().map(value).sum()))
+    }
+
+    fn each(
+        &self,
+        value: &dyn Fn(&PartitionStats) -> u64,
+    ) -> impl Iterator<Item = (&str, PartitionIndex, u64)> {
+        self.by_partition
+            .iter()
+            .flat_map(move |(topic, partitions)| {
+                (partitions.iter()).map(move |it| (&**topic, it.partition, value(it)))
+            })
+    }
 }
 
-impl Collector for NamedSeries {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        for (name, help, value) in TOPIC_TRAFFIC {
-            let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-            for (topic, partitions) in &self.topics {
-                let sum: u64 = partitions.iter().map(value).sum();
-                metric
-                    .encode_family(&[("topic", &**topic)])?
-                    .encode_counter::<NoLabelSet, _, u64>(&sum, None)?;
-            }
-        }
-        let (name, help, value) = TOPIC_SIZE;
-        let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        for (topic, partitions) in &self.topics {
-            let sum: u64 = partitions.iter().map(value).sum();
-            metric
-                .encode_family(&[("topic", &**topic)])?
-                .encode_gauge(&sum)?;
-        }
-        for (name, help, value) in PARTITION_METRICS {
-            let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-            for (topic, partitions) in &self.by_partition {
-                for partition in partitions {
-                    let index = partition.partition.to_string();
-                    metric
-                        .encode_family(&[("topic", &**topic), ("partition", &index)])?
-                        .encode_gauge(&value(partition))?;
-                }
-            }
-        }
-        for (name, help, groups) in [
-            (
-                "group_lag_records",
-                "Records that a group has not committed yet. If it grows: the group needs more members, up to \
-                 one for each partition, or faster ones.",
-                &self.groups.consumer,
-            ),
-            (
-                "share_group_lag_records",
-                "Records that a share group has not finished yet. If it grows: the group needs more members, \
-                 or faster ones.",
-                &self.groups.share,
-            ),
-        ] {
-            let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-            for (group, lags) in groups {
-                let group = printable_label(group);
-                for (topic, partition, lag) in lags {
-                    let partition = partition.to_string();
-                    let labels = [
-                        ("group", group.as_str()),
-                        ("topic", topic),
-                        ("partition", &partition),
-                    ];
-                    metric.encode_family(&labels)?.encode_gauge(lag)?;
-                }
-            }
-        }
-        let help = "Partitions that are missing from the lag of groups, because their leaders or coordinators did not respond.";
-        encoder
-            .encode_descriptor(
-                "group_lag_unknown_partitions",
-                help,
-                None,
-                MetricType::Gauge,
-            )?
-            .encode_gauge(&self.groups.unknown)?;
-        let mut metric = encoder.encode_descriptor(
-            "series_left_out",
-            "Series of topics, groups or partitions that are missing here because there would be more than \
-             metrics.series.max.",
-            None,
-            MetricType::Gauge,
-        )?;
-        for (of, count) in self.left_out {
-            metric.encode_family(&[("of", of)])?.encode_gauge(&count)?;
-        }
-        Ok(())
-    }
+fn each_lag(groups: &Lags) -> impl Iterator<Item = (String, &str, PartitionIndex, u64)> {
+    groups.iter().flat_map(|(group, lags)| {
+        let group = printable_label(group);
+        (lags.iter())
+            .map(move |(topic, partition, lag)| (group.clone(), &**topic, *partition, *lag))
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use corelog_protocol::{Offset, PartitionIndex};
-
     use super::*;
     use crate::metrics::{CommittedOffset, NodeStats, Page, encode_page};
 

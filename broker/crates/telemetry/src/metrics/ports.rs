@@ -1,10 +1,7 @@
 //! The metrics of a node's ports and certificate.
 
-use std::fmt;
-
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
-use prometheus_client::metrics::MetricType;
+use super::Exposition;
+use crate::metrics;
 
 #[derive(Debug, Default)]
 pub struct PortStats {
@@ -16,31 +13,23 @@ pub struct PortStats {
     pub certificate_expiry_seconds: Option<i64>,
 }
 
-impl Collector for PortStats {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let help = "Listeners beyond loopback on which anonymous clients may do everything.";
-        encoder
-            .encode_descriptor("port_open", help, None, MetricType::Gauge)?
-            .encode_gauge(&self.open)?;
-        let help = "Connections from other nodes without TLS.";
-        encoder
-            .encode_descriptor("insecure_peer_connections", help, None, MetricType::Gauge)?
-            .encode_gauge(&self.cleartext_peer_connections)?;
-        let Some(seconds) = self.certificate_expiry_seconds else {
-            return Ok(());
-        };
-        let help = "Time until this node's certificate expires; negative afterwards.";
-        encoder
-            .encode_descriptor("certificate_expiry_seconds", help, None, MetricType::Gauge)?
-            .encode_gauge(&seconds)?;
-        let help = "Incoming TLS handshakes of clients and nodes, by outcome.";
-        let mut handshakes =
-            encoder.encode_descriptor("tls_handshakes", help, None, MetricType::Counter)?;
-        for (outcome, count) in &self.handshakes {
-            handshakes
-                .encode_family(&[("outcome", *outcome)])?
-                .encode_counter::<NoLabelSet, _, u64>(count, None)?;
+impl PortStats {
+    pub(super) fn add_metrics(&self, page: &mut Exposition<'_>) {
+        metrics! {
+            to page;
+            /// Listeners beyond loopback on which anonymous clients may do everything.
+            gauge port_open = self.open;
+            /// Connections from other nodes without TLS.
+            gauge insecure_peer_connections = self.cleartext_peer_connections;
         }
-        Ok(())
+        if let Some(seconds) = self.certificate_expiry_seconds {
+            metrics! {
+                to page;
+                /// Time until this node's certificate expires; negative afterwards.
+                gauge certificate_expiry_seconds = seconds;
+                /// Incoming TLS handshakes of clients and nodes, by outcome.
+                counter tls_handshakes by (outcome) = self.handshakes.iter().copied();
+            }
+        }
     }
 }

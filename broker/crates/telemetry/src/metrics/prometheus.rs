@@ -1,25 +1,21 @@
-//! Snapshots as Prometheus text (OpenMetrics 1.0).
+//! The page `/metrics`: the node's metrics, and those of its shards.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_protocol::ShardId;
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet, text};
-use prometheus_client::metrics::MetricType;
-use prometheus_client::registry::Registry;
 
+use super::exposition::Labels;
 use super::named_series::NamedSeries;
 use super::shard_metrics::LabeledSnapshot;
 use super::shard_sums::{self, Combine};
 use super::{
-    ClusterSnapshot, Findings, FollowerLags, GroupLags, HistogramSnapshot, MemoryStats, PortStats,
-    RequestKind, ShardSnapshot, ShardStats,
+    AddMetric, ClusterSnapshot, Exposition, Findings, FollowerLags, GroupLags, HistogramSnapshot,
+    Labeled, MemoryStats, PortStats, RequestKind, ShardSnapshot, ShardStats,
 };
+use crate::metrics;
 
-pub(super) const PREFIX: &str = "corelog";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// One shard's request latencies.
@@ -57,72 +53,31 @@ pub struct NodeStats {
 /// Renders `/metrics`. Most metrics have a `shard` label; an unresponsive shard appears only in
 /// `shard_up`.
 pub fn encode_page(page: Page, node: NodeStats, revision: &'static str) -> String {
-    let NodeStats {
-        cluster,
-        findings,
-        ports,
-        memory,
-        lags,
-        group_lags,
-        summed,
-    } = node;
-    let mut registry = Registry::with_prefix(PREFIX);
-    if let Some(cluster) = cluster {
-        registry.register_collector(Box::new(cluster));
-    }
-    if let Some(findings) = findings {
-        registry.register_collector(Box::new(findings));
-    }
-    if let Some(ports) = ports {
-        registry.register_collector(Box::new(ports));
-    }
-    if let Some(memory) = memory {
-        registry.register_collector(Box::new(memory));
-    }
-    registry.register_collector(Box::new(lags));
-    registry.register_collector(Box::new(Process {
-        uptime: page.uptime,
-        revision,
-    }));
-    registry.register_collector(Box::new(Shards {
+    let named = NamedSeries::new(&page.figures, node.group_lags, page.series_max);
+    let uptime = page.uptime;
+    let shards = Shards {
         responsive: page.shards,
         silent: page.silent,
-        summed,
+        summed: node.summed,
         request_times: page.request_times,
-    }));
-    let named = NamedSeries::new(&page.figures, group_lags, page.series_max);
-    registry.register_collector(Box::new(named));
-    let mut text = String::new();
-    text::encode(&mut text, &registry).expect("writing to a string does not fail");
-    text
-}
-
-#[derive(Debug)]
-struct Process {
-    uptime: Duration,
-    revision: &'static str,
-}
-
-impl Collector for Process {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        encoder
-            .encode_descriptor(
-                "build_info",
-                "Always 1; which broker this is stands in the labels.",
-                None,
-                MetricType::Gauge,
-            )?
-            .encode_family(&[("version", VERSION), ("revision", self.revision)])?
-            .encode_gauge(&1u64)?;
-        encoder
-            .encode_descriptor(
-                "uptime_seconds",
-                "Time since the broker was started. If it begins anew by itself, the log says why.",
-                None,
-                MetricType::Gauge,
-            )?
-            .encode_gauge(&self.uptime.as_secs_f64())
-    }
+    };
+    let text = Exposition::text(move |page| {
+        node.cluster.iter().for_each(|it| it.add_metrics(page));
+        node.findings.iter().for_each(|it| it.add_metrics(page));
+        node.ports.iter().for_each(|it| it.add_metrics(page));
+        node.memory.iter().for_each(|it| it.add_metrics(page));
+        node.lags.add_metrics(page);
+        metrics! {
+            to page;
+            /// Always 1; which broker this is stands in the labels.
+            gauge build_info by (version, revision) = [(VERSION, revision, true)];
+            /// Time since the broker was started. If it begins anew by itself, the log says why.
+            gauge uptime_seconds = uptime.as_secs_f64();
+        }
+        shards.add_metrics(page);
+        named.add_metrics(page);
+    });
+    text + "# EOF\n"
 }
 
 #[derive(Debug)]
@@ -134,68 +89,49 @@ struct Shards {
 }
 
 /// Per-shard values grouped by metric, because a family's samples must be contiguous. A value of all
-/// shards has no shard.
-type Family<V> = BTreeMap<&'static str, (&'static str, Vec<(Option<ShardId>, V)>)>;
+/// shards has no label.
+type Family<V> = BTreeMap<&'static str, (&'static str, Vec<(Labels, V)>)>;
 
-impl Collector for Shards {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let mut up = encoder.encode_descriptor(
-            "shard_up",
-            "1 when the shard responded to this request.",
-            None,
-            MetricType::Gauge,
-        )?;
-        let responsive = self.responsive.iter().map(|shard| (shard.shard, 1u64));
-        let silent = self.silent.iter().map(|shard| (*shard, 0u64));
-        for (shard, value) in responsive.chain(silent) {
-            up.encode_family(&[("shard", shard.to_string())])?
-                .encode_gauge(&value)?;
-        }
-
-        let mut cpu = encoder.encode_descriptor(
-            "shard_cpu_seconds",
-            "What a shard used of its core; its rate is the share that is busy. Near 1 all the time, the \
-             shard is the limit: more cores, or more partitions for keys to spread over.",
-            None,
-            MetricType::Counter,
-        )?;
-        for shard in &self.responsive {
-            cpu.encode_family(&[("shard", shard.shard.to_string())])?
-                .encode_counter::<NoLabelSet, _, u64>(&shard.cpu_time.as_secs_f64(), None)?;
+impl Shards {
+    fn add_metrics(&self, page: &mut Exposition<'_>) {
+        let responsive = self.responsive.iter().map(|it| (it.shard, true));
+        let silent = self.silent.iter().map(|shard| (*shard, false));
+        let cpu_times = self
+            .responsive
+            .iter()
+            .map(|it| (it.shard, it.cpu_time.as_secs_f64()));
+        metrics! {
+            to page;
+            /// 1 when the shard responded to this request.
+            gauge shard_up by (shard) = responsive.chain(silent);
+            /// What a shard used of its core; its rate is the share that is busy. Near 1 all the
+            /// time, the shard is the limit: more cores, or more partitions for keys to spread
+            /// over.
+            counter shard_cpu_seconds by (shard) = cpu_times;
+            /// How long requests took, from the whole request to the reply in the socket. Fetches
+            /// and heartbeats may wait that long for something to tell. Slow produces: see
+            /// journal_flush_seconds, then shard_cpu_seconds.
+            histogram request_seconds by (protocol, request) = self.request_times();
         }
 
         let counters = self.family(|shard| shard.counters.clone(), |_| Some(shard_sums::add));
-        for (name, (help, shards)) in counters {
-            let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-            for (shard, value) in shards {
-                encode_sample(&mut metric, &labels(shard), &|sample| {
-                    sample.encode_counter::<NoLabelSet, _, u64>(&value, None)
-                })?;
-            }
+        for (name, (help, series)) in counters {
+            page.counter(name, help, Labeled(series.into_iter()));
         }
 
         let gauges = |shard: &ShardSnapshot| {
-            let flags = [
-                (
-                    "log_directory_failed",
-                    "1 when the log directory refuses writes after an error.",
-                    u64::from(shard.failure.is_some()),
-                ),
-                (
-                    "disk_full",
-                    "1 while produces are refused because the disk is full; reads go on.",
-                    u64::from(shard.short_of_room),
-                ),
-            ];
-            [&shard.gauges[..], &flags].concat()
-        };
-        for (name, (help, shards)) in self.family(gauges, shard_sums::of_gauge) {
-            let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-            for (shard, value) in shards {
-                encode_sample(&mut metric, &labels(shard), &|sample| {
-                    sample.encode_gauge(&value)
-                })?;
+            let mut shard = shard.clone();
+            metrics! {
+                to shard;
+                /// 1 when the log directory refuses writes after an error.
+                gauge log_directory_failed = shard.failure.is_some();
+                /// 1 while produces are refused because the disk is full; reads go on.
+                gauge disk_full = shard.short_of_room;
             }
+            shard.gauges
+        };
+        for (name, (help, series)) in self.family(gauges, shard_sums::of_gauge) {
+            page.gauge(name, help, Labeled(series.into_iter()));
         }
 
         let labeled = |shard: &ShardSnapshot| {
@@ -212,54 +148,24 @@ impl Collector for Shards {
             }
         };
         for (name, (help, shards)) in self.family(labeled, |_| Some(add_labeled)) {
-            let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-            for (shard, LabeledSnapshot { label, values, .. }) in shards {
-                for (value, count) in values {
-                    let mut labels = labels(shard);
-                    labels.push((label, value.to_owned()));
-                    encode_sample(&mut metric, &labels, &|sample| {
-                        sample.encode_counter::<NoLabelSet, _, u64>(&count, None)
-                    })?;
-                }
-            }
+            let series = shards.into_iter().flat_map(|(shard, it)| {
+                it.values.into_iter().map(move |(value, count)| {
+                    (
+                        [&shard[..], &[(it.label, value.to_owned())]].concat(),
+                        count,
+                    )
+                })
+            });
+            page.counter(name, help, Labeled(series));
         }
 
         let add_histogram: Combine<HistogramSnapshot> = |sum, more| sum.add(&more);
         let histograms = self.family(|shard| shard.histograms.clone(), |_| Some(add_histogram));
-        for (name, (help, shards)) in histograms {
-            let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
-            for (shard, it) in shards {
-                encode_sample(&mut metric, &labels(shard), &|sample| {
-                    sample.encode_histogram::<NoLabelSet>(
-                        it.sum_seconds,
-                        it.count,
-                        &it.buckets,
-                        None,
-                    )
-                })?;
-            }
+        for (name, (help, series)) in histograms {
+            page.histogram(name, help, Labeled(series.into_iter()));
         }
-        self.encode_request_times(encoder)
     }
-}
 
-fn labels(shard: Option<ShardId>) -> Vec<(&'static str, String)> {
-    Vec::from_iter(shard.map(|it| ("shard", it.to_string())))
-}
-
-/// An empty set of labels would be written as `{}`.
-fn encode_sample(
-    metric: &mut MetricEncoder<'_>,
-    labels: &[(&str, String)],
-    encode: &dyn Fn(&mut MetricEncoder<'_>) -> fmt::Result,
-) -> fmt::Result {
-    match labels {
-        [] => encode(metric),
-        labels => encode(&mut metric.encode_family(&labels)?),
-    }
-}
-
-impl Shards {
     /// On a summed page, `combine` says how a metric's values become one.
     fn family<V>(
         &self,
@@ -279,8 +185,8 @@ impl Shards {
                     samples.first_mut(),
                 ) {
                     (Some(combine), Some((_, sum))) => combine(sum, value),
-                    (Some(_), None) => samples.push((None, value)),
-                    (None, _) => samples.push((Some(shard.shard), value)),
+                    (Some(_), None) => samples.push((Labels::new(), value)),
+                    (None, _) => samples.push((vec![("shard", shard.shard.to_string())], value)),
                 }
             }
         }
@@ -288,32 +194,14 @@ impl Shards {
     }
 
     /// Summed across shards to limit the number of series.
-    fn encode_request_times(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
+    fn request_times(&self) -> impl Iterator<Item = (&str, String, HistogramSnapshot)> {
         let mut sums = BTreeMap::<(&str, String), HistogramSnapshot>::new();
         let times = self.request_times.iter().flat_map(|shard| shard.iter());
         for (kind, times) in times {
             let sum = sums.entry((kind.protocol(), kind.name())).or_default();
             sum.add(times);
         }
-        let mut metric = encoder.encode_descriptor(
-            "request_seconds",
-            "How long requests took, from the whole request to the reply in the socket. Fetches and \
-             heartbeats may wait that long for something to tell. Slow produces: see \
-             journal_flush_seconds, then shard_cpu_seconds.",
-            None,
-            MetricType::Histogram,
-        )?;
-        for ((protocol, request), times) in &sums {
-            metric
-                .encode_family(&[("protocol", *protocol), ("request", request)])?
-                .encode_histogram::<NoLabelSet>(
-                    times.sum_seconds,
-                    times.count,
-                    &times.buckets,
-                    None,
-                )?;
-        }
-        Ok(())
+        (sums.into_iter()).map(|((protocol, request), times)| (protocol, request, times))
     }
 }
 
