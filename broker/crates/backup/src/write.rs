@@ -5,8 +5,7 @@ use corelog_collections::InsertAll;
 use corelog_config::{BrokerConfig, PAUSED_UNTIL};
 use corelog_metadata::{MetadataImage, SettingsOwner, TopicImage};
 use corelog_remote::{
-    ClusterSnapshot, GroupsFile, LogId, RestoreReceipt, SettingsFile, SnapshotTopic,
-    expired_snapshots,
+    ClusterSnapshot, LogId, RestoreReceipt, SettingsFile, SnapshotTopic, expired_snapshots,
 };
 
 use crate::cluster_store::{NAMES_MAX, retried};
@@ -155,9 +154,5 @@ impl ClusterStore {
     pub async fn write_receipt(&self, receipt: &RestoreReceipt) -> Result<(), BackupError> {
         let key = receipt.key();
         Ok(retried(|| self.store.put(&key, vec![receipt.encode()])).await?)
-    }
-
-    pub async fn write_groups(&self, file: &GroupsFile) -> Result<(), BackupError> {
-        Ok(self.store.put(&file.key(), vec![file.encode()]).await?)
     }
 }
