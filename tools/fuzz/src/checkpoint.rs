@@ -1,15 +1,10 @@
 //! An input is a checkpoint, the partial blocks that go with one, or a list of lost offsets. What
 //! decodes must survive a round trip.
 
-#[allow(dead_code, reason = "only the codec is used")]
-#[path = "../../../broker/crates/log/src/checkpoint/format.rs"]
-mod format;
-
-use corelog_log_core::partition::OffsetRanges;
-use corelog_log_core::producers::{Producers, is_coherent};
-use corelog_log_journal::partial_blocks;
 use corelog_protocol::Offset;
-use format::Checkpoint;
+use log::formats::checkpoint::{self as format, Checkpoint};
+use log::formats::{is_coherent, partial_blocks};
+use log::{OffsetRanges, Producers};
 
 use crate::fixture::{Fixture, ending_with};
 use crate::{field, with_crc};

@@ -1,10 +1,10 @@
 //! An input is a segment's `.checksums`, its `.txnindex`, or its `.index` and `.timeindex`. The last
 //! two follow the segment's base offset, its size and the length of the `.index`.
 
-use corelog_log_core::segments::{Checksums, SegmentIndex, checksums};
-use corelog_log_core::transactions::Aborted;
 use corelog_protocol::Offset;
 use corelog_types::FieldReader;
+use log::formats::checksums::{self, Checksums};
+use log::formats::{Aborted, SegmentIndex};
 
 use crate::fixture::{Fixture, ending_with};
 use crate::{field, with_crc};

@@ -3,15 +3,14 @@
 
 use std::path::PathBuf;
 
-use corelog_log_core::Generation;
-use corelog_log_journal::format::{
-    ENTRY_HEADER_BYTES, Entries, EntryKind, GROUP_HEADER_BYTES, GroupHeader,
-};
-use corelog_log_journal::ring_scan::{ScannedRing, copies_in};
-use corelog_log_journal::scan_shard_journals;
 use corelog_protocol::ShardId;
 use corelog_runtime::{BLOCK, Simulator, Storage};
 use crc32c::{crc32c, crc32c_append};
+use log::Generation;
+use log::formats::{
+    ENTRY_HEADER_BYTES, Entries, EntryKind, GROUP_HEADER_BYTES, GroupHeader, ScannedRing,
+    copies_in, scan_shard_journals,
+};
 
 use crate::fixture::{Fixture, ending_with};
 use crate::{field, set_field};

@@ -24,7 +24,6 @@ use fixture::Fixture;
 // What the broker's source files that are compiled here import from their own crates.
 extern crate self as corelog_log;
 extern crate self as corelog_metadata;
-use corelog_log_core::Generation;
 use large_produce::{AppendReservation, MetadataImage};
 
 struct Target {

@@ -1,10 +1,10 @@
 //! An input is an object of records or a producer snapshot, as `broker/docs/on_disk_format.md` shows them.
 
 use bytes::Buf;
-use corelog_log_core::producers::{example_producers_in_transactions, is_coherent};
 use corelog_protocol::{LeaderEpoch, Offset, Timestamp};
 use corelog_remote::{ObjectName, ProducerSnapshot, RemoteObject, Trailer};
 use crc32c::crc32c;
+use log::formats::{example_producers_in_transactions, is_coherent};
 
 use crate::fixture::Fixture;
 use crate::{field, set_field};

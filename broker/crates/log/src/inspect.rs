@@ -10,24 +10,24 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use corelog_collections::InsertAll;
-use corelog_log_core::paths;
-use corelog_log_core::producers::{Producers, RebuiltProducers};
-use corelog_log_core::segments::{OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES};
-use corelog_log_core::transactions::ENTRY_BYTES;
-use corelog_log_journal::{format, partial_blocks, ring_scan};
 use corelog_protocol::record::{BatchHeader, EndMarker};
 use corelog_protocol::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 use corelog_types::TopicPartition;
 
 use super::checkpoint::format as checkpoint;
 use super::{PartitionStart, Suspect};
+use crate::journal::{format, partial_blocks, ring_scan};
+use crate::paths;
+use crate::producers::{Producers, RebuiltProducers};
+use crate::segments::{OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES};
+use crate::transactions::ENTRY_BYTES;
 
-pub use corelog_log_core::segments::base_offset_of;
-pub use corelog_log_core::segments::checksums::{Checksums, EXTENSION as CHECKSUMS_EXTENSION};
-pub use corelog_log_core::transactions::{
+pub use crate::journal::format::{ENTRY_HEADER_BYTES, GROUP_HEADER_BYTES};
+pub use crate::segments::base_offset_of;
+pub use crate::segments::checksums::{Checksums, EXTENSION as CHECKSUMS_EXTENSION};
+pub use crate::transactions::{
     Aborted, Checkpointed, EXTENSION as ABORTED_EXTENSION, Scan, Summary,
 };
-pub use corelog_log_journal::format::{ENTRY_HEADER_BYTES, GROUP_HEADER_BYTES};
 /// Journal groups start at multiples of this many bytes.
 pub use corelog_runtime::BLOCK;
 

@@ -9,21 +9,16 @@
 //! checkpoint fsyncs the segments and recycles the journal (`checkpoint`). Startup replays what no
 //! checkpoint covers (`recovery`).
 //!
-//! This crate starts, checkpoints, scrubs and recovers the logs, and re-exports what the broker needs
-//! of four crates that hold the data path:
-//!
-//! | crate | contents |
-//! |---|---|
-//! | `corelog-log-journal` | the journal's format, group commit and scan |
-//! | `corelog-log-reading` | reads of segment files, with read-ahead |
-//! | `corelog-log-core` | `PartitionLog`: tail, segments, truncation and compaction |
-//! | `corelog-log-scheduler` | the disk scheduler |
-//!
 //! The modules are layers. Each uses only those to its right:
 //!
 //! ```text
 //! released → replica_quarantine, quarantine, shard_log, opening → recovery → scrub → checkpoint
+//!   → directories → journal → compaction → truncation → reading → partition → producers
+//!   → segments → transactions → resources
 //! ```
+//!
+//! A partition reaches the journal through the queues in `resources`. An `async fn` is compiled in
+//! each crate that awaits it, so the large ones off the data path return boxed futures.
 //!
 //! All state belongs to one shard and uses `Rc`, `Cell` and `RefCell`; no borrow is held across an
 //! `.await`. The log does not know about leaders or clients. It reports each partition's end offset
@@ -32,53 +27,59 @@
 //!
 //! Formats: `broker/docs/on_disk_format.md`.
 
+pub mod canary;
 mod checkpoint;
+mod compaction;
 pub mod directories;
+mod error;
+#[doc(hidden)]
+pub mod formats;
+mod generation;
 pub mod inspect;
+mod journal;
+pub mod observer;
 mod opening;
+mod options;
+mod partition;
 #[doc(hidden)]
 pub mod parts;
+mod paths;
+mod producers;
 mod quarantine;
+mod reading;
 mod recovery;
 pub mod released;
 mod replica_quarantine;
+mod reread;
+mod resources;
 mod scrub;
+mod segments;
 mod shard_log;
 #[doc(hidden)]
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod transactions;
+mod truncation;
+mod with_released;
 
-pub use corelog_log_core::partition::AppendReservation;
-pub use corelog_log_core::partition::directory::{PARTITION_METADATA, owner_named_in};
-pub use corelog_log_core::partition::{
+pub use corelog_log_scheduler::{DiskLimits, DiskOptions, DiskScheduler, DiskStats};
+pub use error::{AppendError, LogError, LogFailure, ReadError, RearrangeError, RecoveryError};
+pub use generation::Generation;
+pub use opening::{CreatedLogs, DirSnapshot, NewPartition};
+pub use options::{CompactionConfig, CompactionOptions, JournalOptions, LogConfig, LogOptions};
+pub use partition::AppendReservation;
+pub use partition::directory::{PARTITION_METADATA, owner_named_in};
+pub use partition::{
     AppendInfo, LogExtent, PartitionLog, PartitionStart, Retained, RetentionRules,
     RevocableBatches, SegmentOverview,
 };
 #[doc(hidden)]
-pub use corelog_log_core::partition::{LOST_OFFSETS, OffsetRanges, Provenance, Redundancy};
-pub use corelog_log_core::paths::{DATA_FOLDER, ShardFile, quarantine_stem};
-pub use corelog_log_core::producers::{Producer, Producers, SequenceRange};
-pub use corelog_log_core::reading::{
-    LogSlice, MIN_MEMORY_WAIT, MemoryWait, ReadBatches, ReadCursor, ReadLimits, wait_for_memory,
-};
-#[doc(hidden)]
-pub use corelog_log_core::reread::{REREAD_PAUSES, read_evidence};
-#[doc(hidden)]
-pub use corelog_log_core::resources::RangeEntry;
-pub use corelog_log_core::resources::{FetchMemory, FetchPermit, LogStats, failure_marker};
-#[doc(hidden)]
-pub use corelog_log_core::truncation::{LogHistory, ProducerReplay};
-pub use corelog_log_core::{
-    AppendError, LogError, LogFailure, ReadError, RearrangeError, RecoveryError,
-};
-pub use corelog_log_core::{
-    CompactionConfig, CompactionOptions, JournalOptions, LogConfig, LogOptions,
-};
-pub use corelog_log_core::{Generation, canary, observer};
-pub use corelog_log_scheduler::{DiskLimits, DiskOptions, DiskScheduler, DiskStats};
-pub use opening::{CreatedLogs, DirSnapshot, NewPartition};
+pub use partition::{LOST_OFFSETS, OffsetRanges, Provenance, Redundancy};
+pub use paths::{DATA_FOLDER, ShardFile, quarantine_stem};
+pub use producers::{Producer, Producers, SequenceRange};
 pub use quarantine::quarantine_in;
+pub use reading::{LogSlice, MemoryWait, ReadBatches, ReadCursor, ReadLimits};
 pub use recovery::{
     AbsenceReason, CheckpointDigest, KnownTopics, LOG_START_CHECKPOINT, LogStarts, Recovered,
     RecoveryRules, Replayer, Replayers, Suspect, encode_log_start, read_log_starts, recover,
@@ -88,10 +89,19 @@ pub use recovery::{
 pub use recovery::{is_journal_copied, sync_data_directory, sync_data_directory_blocking};
 pub use replica_quarantine::{CorruptCopyAction, QuarantineReason};
 #[doc(hidden)]
+pub use reread::{REREAD_PAUSES, read_evidence};
+#[doc(hidden)]
+pub use resources::RangeEntry;
+pub use resources::{
+    FetchMemory, FetchPermit, LogStats, MIN_MEMORY_WAIT, failure_marker, wait_for_memory,
+};
+#[doc(hidden)]
 pub use scrub::{RepairBatches, RepairError, Scrub, gaps};
 #[doc(hidden)]
 pub use shard_log::MovedLog;
 pub use shard_log::ShardLog;
+#[doc(hidden)]
+pub use truncation::{LogHistory, ProducerReplay};
 
 /// Allocation dominates the run time of the simulations.
 #[cfg(test)]

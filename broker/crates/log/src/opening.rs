@@ -13,35 +13,33 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use completeness::{Repairs, load_lost_offsets};
 use corelog_collections::InsertAll;
-use corelog_log_core::canary::{Canary, is_planted};
-use corelog_log_core::compaction::finish_interrupted;
-use corelog_log_core::partition::directory::{
-    self, EPOCH_CHECKPOINT, PARTITION_METADATA, partition_metadata,
-};
-use corelog_log_core::partition::{
-    Chunk, LOST_OFFSETS, LoadedLog, PartitionLog, PartitionStart, Provenance, Tail, active_since,
-    first_dirty, space_priority_of,
-};
-use corelog_log_core::paths::{DATA_FOLDER, MAX_SMALL_FILE_BYTES};
-use corelog_log_core::producers::Producers;
-use corelog_log_core::segments::{
-    DELETED_SUFFIX, MAX_SEGMENT_BYTES, Segment, base_offset_of, checksums, log_file_name,
-    was_never_used,
-};
-use corelog_log_core::transactions::{self, Checkpointed, Transactions};
 use corelog_protocol::{Offset, TopicId};
 use corelog_runtime::{
     AppendBuffer, BLOCK, DirEntry, OpenMode, Part, PartRead, SpacePriority, Storage,
 };
 use corelog_types::TopicPartition;
+use corrupt_batches::CorruptBatches;
 use futures_util::future::LocalBoxFuture;
+use unknown_transactions::{TransactionRecovery, may_hold_foreign_transactions};
 
 use super::recovery::adoption::{self, Origin};
 use super::{LogConfig, LogError, ShardLog};
-use completeness::{Repairs, load_lost_offsets};
-use corrupt_batches::CorruptBatches;
-use unknown_transactions::{TransactionRecovery, may_hold_foreign_transactions};
+use crate::canary::{Canary, is_planted};
+use crate::compaction::finish_interrupted;
+use crate::partition::directory::{self, EPOCH_CHECKPOINT, PARTITION_METADATA, partition_metadata};
+use crate::partition::{
+    Chunk, LOST_OFFSETS, LoadedLog, PartitionLog, PartitionStart, Provenance, Tail, active_since,
+    first_dirty, space_priority_of,
+};
+use crate::paths::{DATA_FOLDER, MAX_SMALL_FILE_BYTES};
+use crate::producers::Producers;
+use crate::segments::{
+    DELETED_SUFFIX, MAX_SEGMENT_BYTES, Segment, base_offset_of, checksums, log_file_name,
+    was_never_used,
+};
+use crate::transactions::{self, Checkpointed, Transactions};
 
 /// New partitions that share their fsyncs. Bounds how long other work waits for the shard's
 /// blocking thread.

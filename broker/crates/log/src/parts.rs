@@ -1,13 +1,13 @@
 //! Entry points for the microbenchmarks in `benches/parts.rs`. Not used otherwise.
 
-use corelog_log_core::segments::SegmentIndex;
-use corelog_log_journal::format::{EntryHeader, EntryKind};
-use corelog_log_journal::{GroupBuilder, GroupMetadata};
 use corelog_protocol::{Offset, PartitionIndex, TopicId};
 use corelog_runtime::AppendBuffer;
 use corelog_types::TopicPartition;
 
 use super::Generation;
+use crate::journal::format::{EntryHeader, EntryKind};
+use crate::journal::{GroupBuilder, GroupMetadata};
+use crate::segments::SegmentIndex;
 
 /// The sparse index of a segment of equal batches.
 pub struct Index(SegmentIndex);

@@ -6,10 +6,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use corelog_log_core::paths::QUARANTINE_DIR;
 use futures_util::future::LocalBoxFuture;
 
 use super::{LogError, ShardLog};
+use crate::paths::QUARANTINE_DIR;
 
 impl ShardLog {
     /// The sorted names of the quarantined directories, across all shards, that may hold the only

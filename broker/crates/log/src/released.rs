@@ -1,16 +1,22 @@
-//! The public methods of [`ShardLog`] whose types can gain no field. Each converts them, and calls
-//! the method that the broker uses.
+//! The public forms of the log's settings and stats, which can gain no field.
+//!
+//! The broker works with their namesakes, which can. Only the public methods here convert between
+//! them.
 
 use std::rc::Rc;
 
-pub use corelog_log_core::released::{LogConfig, LogOptions, LogStats};
+use corelog_config::released::TopicConfig;
 use corelog_protocol::ShardId;
 use corelog_runtime::{BufferPool, Storage};
 use corelog_types::TopicPartition;
 use futures_util::future::LocalBoxFuture;
 
+pub use crate::options::released_config::LogConfig;
+pub use crate::options::released_options::LogOptions;
+pub use crate::resources::stats::released::LogStats;
 use crate::{
-    CreatedLogs, DirSnapshot, Generation, LogError, PartitionLog, PartitionStart, ShardLog,
+    CreatedLogs, DirSnapshot, Generation, LogError, PartitionLog, PartitionStart, RetentionRules,
+    ShardLog,
 };
 
 /// A partition that has no recovered state.
@@ -19,6 +25,45 @@ pub struct NewPartition {
     /// The name of its directory below `data/`.
     pub folder: String,
     pub config: LogConfig,
+}
+
+impl LogOptions {
+    /// The most file descriptors that a shard's logs use with these limits.
+    pub fn descriptors(open_files: usize, journal_files: usize) -> usize {
+        crate::LogOptions::descriptors(open_files, journal_files)
+    }
+}
+
+impl Default for LogOptions {
+    fn default() -> Self {
+        crate::LogOptions::default().into_released()
+    }
+}
+
+impl Default for LogConfig {
+    fn default() -> Self {
+        crate::LogConfig::default().into_released()
+    }
+}
+
+impl From<&TopicConfig> for LogConfig {
+    fn from(topic: &TopicConfig) -> Self {
+        crate::LogConfig::from(&topic.to_working()).into_released()
+    }
+}
+
+impl From<&TopicConfig> for RetentionRules {
+    fn from(topic: &TopicConfig) -> Self {
+        Self::from(&topic.to_working())
+    }
+}
+
+impl PartitionLog {
+    /// Takes new settings. A higher durability or a lower `flush.messages` also applies to what was
+    /// appended before.
+    pub fn set_config(&self, config: LogConfig) {
+        self.reconfigure(crate::LogConfig::from_released(config));
+    }
 }
 
 impl ShardLog {

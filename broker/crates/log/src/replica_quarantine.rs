@@ -7,8 +7,6 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use corelog_log_core::partition::directory;
-use corelog_log_core::paths::{DATA_FOLDER, QUARANTINE_DIR, quarantine_stem};
 use corelog_protocol::Offset;
 use corelog_runtime::{DirEntry, unix_millis};
 use corelog_types::TopicPartition;
@@ -16,6 +14,8 @@ use futures_util::future::LocalBoxFuture;
 
 use super::scrub::{RepairBatches, read_damaged};
 use super::{LogError, LogFailure, ShardLog};
+use crate::partition::directory;
+use crate::paths::{DATA_FOLDER, QUARANTINE_DIR, quarantine_stem};
 
 /// Why a replica was quarantined. Determines the suffix of its directory's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

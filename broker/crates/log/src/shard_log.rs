@@ -9,17 +9,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_log_core::canary::{Canary, is_planted};
-use corelog_log_core::compaction::Compaction;
-use corelog_log_core::options::RING_GROWTH;
-use corelog_log_core::partition::{OpenLogs, PartitionLog, directory, write_out_large_tails};
-use corelog_log_core::paths::DATA_FOLDER;
-use corelog_log_core::resources::{
-    Evict, FetchMemory, LogStats, Need, RangeEntry, Resources, TaskTracker, failure_marker,
-};
-use corelog_log_core::segments::Segments;
-use corelog_log_journal::{CacheRing, GroupCommitter, JournalFiles, ProgressFile};
-use corelog_log_reading::SegmentReaders;
 use corelog_log_scheduler::{DiskStats, IoClass};
 use corelog_protocol::record::BatchView;
 use corelog_protocol::record::scan::{ScanError, ScanRules, ScannedRecord};
@@ -31,6 +20,18 @@ use corelog_runtime::{
 use corelog_telemetry::metrics::HistogramSnapshot;
 use corelog_types::TopicPartition;
 use futures_util::future::{LocalBoxFuture, select};
+
+use crate::canary::{Canary, is_planted};
+use crate::compaction::Compaction;
+use crate::journal::{CacheRing, GroupCommitter, JournalFiles, ProgressFile};
+use crate::options::RING_GROWTH;
+use crate::partition::disk_read::SegmentReaders;
+use crate::partition::{OpenLogs, PartitionLog, directory, write_out_large_tails};
+use crate::paths::DATA_FOLDER;
+use crate::resources::{
+    Evict, FetchMemory, LogStats, Need, RangeEntry, Resources, TaskTracker, failure_marker,
+};
+use crate::segments::Segments;
 
 pub use self::moves::MovedLog;
 use super::checkpoint::Checkpointer;

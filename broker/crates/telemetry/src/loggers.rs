@@ -23,8 +23,6 @@ const TARGETS: &[(&str, &str)] = &[
     ("corelog_broker::group", "corelog_coordinator::group"),
     ("corelog_broker::listener", "corelog_listener"),
     ("corelog_broker::log", "corelog_log"),
-    ("corelog_broker::log", "corelog_log_core"),
-    ("corelog_broker::log::journal", "corelog_log_journal"),
     ("corelog_broker::metadata", "corelog_metadata"),
     ("corelog_broker::metrics", "corelog_telemetry::metrics"),
     ("corelog_broker::partition", "corelog_replica::partition"),
@@ -225,7 +223,7 @@ mod tests {
     fn logged(directives: &str) -> Vec<String> {
         logged_by(directives, || {
             tracing::info!(target: "corelog_server::broker", "started");
-            tracing::info!(target: "corelog_log_journal", "in corelog_log");
+            tracing::info!(target: "corelog_log::journal", "in corelog_log");
             tracing::info!(target: "corelog_replica::partition", "leads");
         })
     }
@@ -257,8 +255,8 @@ mod tests {
             tracing::info!(target: "corelog_node::import", "a");
             tracing::info!(target: "corelog_datadir::data_dir", "a");
             tracing::info!(target: "corelog_log::recovery", "a");
-            tracing::info!(target: "corelog_log_core::partition", "a");
-            tracing::info!(target: "corelog_log_journal::commit", "a");
+            tracing::info!(target: "corelog_log::partition", "a");
+            tracing::info!(target: "corelog_log::journal::commit", "a");
         };
         let modules = [
             "broker::threads",

@@ -5,9 +5,9 @@ use std::cmp::Reverse;
 use std::rc::Rc;
 
 use corelog_collections::DynSort;
-use corelog_log_core::partition::PartitionLog;
 
 use super::{Checkpointer, caches};
+use crate::partition::PartitionLog;
 
 /// An index of up to this size stays in memory.
 const SMALL_INDEX_BYTES: usize = 32 << 10;

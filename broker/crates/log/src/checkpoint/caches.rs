@@ -7,12 +7,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use corelog_log_core::partition::PartitionLog;
-use corelog_log_core::paths::DATA_FOLDER;
-use corelog_log_core::segments::{IndexCache, Segment};
 use corelog_runtime::Storage;
 
 use crate::LogFailure;
+use crate::partition::PartitionLog;
+use crate::paths::DATA_FOLDER;
+use crate::segments::{IndexCache, Segment};
 
 /// Writes the indexes of these segments, and the leader epochs of their log.
 pub(super) async fn write(

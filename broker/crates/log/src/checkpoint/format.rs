@@ -11,18 +11,18 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use corelog_log_core::partition::{Manifest, PartitionStart};
-use corelog_log_core::paths::JOURNAL_FOLDER;
-use corelog_log_core::producers::is_coherent;
-use corelog_log_core::transactions::Checkpointed;
-use corelog_log_journal::format::MAX_SEQUENCE;
 use corelog_protocol::{LeaderEpoch, Offset};
 use corelog_types::{FieldReader, TopicPartition};
 use crc32c::crc32c;
 
 use crate::Generation;
+use crate::journal::format::MAX_SEQUENCE;
+use crate::partition::{Manifest, PartitionStart};
+use crate::paths::JOURNAL_FOLDER;
+use crate::producers::is_coherent;
+use crate::transactions::Checkpointed;
 
-pub(crate) const MAGIC: [u8; 4] = *b"CLCP";
+pub const MAGIC: [u8; 4] = *b"CLCP";
 pub(crate) const FORMAT_VERSION: u16 = 6;
 /// The oldest readable version.
 const OLDEST_FORMAT: u16 = 3;
@@ -49,7 +49,7 @@ pub(crate) fn start_checkpoint_path() -> PathBuf {
 
 /// The version and generation of a checkpoint in an unsupported format. Both have the same position
 /// in every version.
-pub(crate) fn other_format(bytes: &[u8]) -> Option<(u16, Generation)> {
+pub fn other_format(bytes: &[u8]) -> Option<(u16, Generation)> {
     header(bytes).filter(|(format, _)| !is_read(*format))
 }
 
@@ -69,7 +69,7 @@ pub(crate) fn header(bytes: &[u8]) -> Option<(u16, Generation)> {
 
 /// Whether a checkpoint that names an unsupported version is corrupt instead: it fails its CRC, or
 /// is a valid version 5 or 6 checkpoint apart from the version field, which the CRC does not cover.
-pub(crate) fn has_wrong_format_number(bytes: &[u8]) -> bool {
+pub fn has_wrong_format_number(bytes: &[u8]) -> bool {
     let mut fields = FieldReader::new(bytes.get(8..).unwrap_or_default());
     fields.u32() != Some(crc32c(fields.rest()))
         || [WITH_HIGH_WATERMARKS, WITH_MANIFESTS].iter().any(|format| {
@@ -90,21 +90,21 @@ pub(crate) fn has_high_watermarks(bytes: &[u8]) -> bool {
 
 /// The contents of a checkpoint file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Checkpoint {
+pub struct Checkpoint {
     pub(crate) generation: Generation,
     /// Every group up to this one is in the segments; its journal space may have been reused.
     pub(crate) covered_sequence: u64,
     /// The journal is known to be fsynced up to this group.
     pub(crate) flushed_sequence: u64,
-    pub(crate) partitions: BTreeMap<TopicPartition, PartitionStart>,
+    pub partitions: BTreeMap<TopicPartition, PartitionStart>,
     /// Partitions that must not be opened, with the reason. Only in `start.checkpoint`.
-    pub(crate) suspects: BTreeMap<TopicPartition, String>,
+    pub suspects: BTreeMap<TopicPartition, String>,
     /// Whether the format version includes manifests.
     pub(crate) has_manifests: bool,
 }
 
 impl Checkpoint {
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![0; HEADER_BYTES];
         for (id, start) in &self.partitions {
             id.put(&mut bytes);
@@ -160,7 +160,7 @@ impl Checkpoint {
     }
 
     /// Reads a checkpoint; the error says what is wrong with it.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Checkpoint, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Checkpoint, String> {
         let mut fields = FieldReader::new(bytes);
         let cut = || "cut short".to_owned();
         if fields.array() != Some(MAGIC) {
@@ -264,8 +264,8 @@ mod tests {
     use corelog_protocol::{PartitionIndex, TopicId};
 
     use super::*;
-    use corelog_log_core::producers::example_producers;
-    use corelog_log_core::transactions::example_transactions;
+    use crate::producers::example_producers;
+    use crate::transactions::example_transactions;
 
     fn checkpoint() -> Checkpoint {
         let id = |partition| TopicPartition {

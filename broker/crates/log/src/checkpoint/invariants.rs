@@ -1,10 +1,10 @@
 //! Asserts the rules of "Checkpoint" in `broker/docs/journal.md` before a checkpoint replaces the
 //! previous one. After that the journal is recycled, and a mistake would lose records.
 
-use corelog_log_core::partition::{LogState, PartitionStart};
 use corelog_protocol::Durability;
 
 use super::format::Checkpoint;
+use crate::partition::{LogState, PartitionStart};
 
 /// Asserts that `start` may stand for `log` in a checkpoint that covers the groups up to `covered`.
 pub(super) fn assert_covers(start: &PartitionStart, log: &LogState, covered: u64) {

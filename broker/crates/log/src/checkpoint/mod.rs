@@ -22,23 +22,21 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_collections::{DynSort, InsertAll};
-use corelog_log_core::canary::{Canary, is_planted};
-use corelog_log_core::partition::{
-    LogSnapshot, OpenLogs, PartitionLog, WriteOutMode, write_txn_indexes,
-};
-use corelog_log_core::paths::{DATA_FOLDER, ShardFile};
-use corelog_log_core::resources::{Need, Resources};
-use corelog_log_core::segments::{Segment, Segments};
-use corelog_log_journal::partial_blocks::{self, PartialBlocks};
-use corelog_log_journal::{JournalFiles, ProgressFile};
 use corelog_runtime::{BLOCK, Instant, Semaphore, now};
+use format::Checkpoint;
 use futures_util::StreamExt;
 use futures_util::stream::{self, TryStreamExt};
-
-use super::LogFailure;
-use format::Checkpoint;
 use invariants::{assert_consistent, assert_covers};
 use pace::CheckpointPace;
+
+use super::LogFailure;
+use crate::canary::{Canary, is_planted};
+use crate::journal::partial_blocks::{self, PartialBlocks};
+use crate::journal::{JournalFiles, ProgressFile};
+use crate::partition::{LogSnapshot, OpenLogs, PartitionLog, WriteOutMode, write_txn_indexes};
+use crate::paths::{DATA_FOLDER, ShardFile};
+use crate::resources::{Need, Resources};
+use crate::segments::{Segment, Segments};
 
 /// Partitions written out and synced at a time.
 const CONCURRENCY: usize = 8;

@@ -3,13 +3,13 @@
 
 use std::rc::Rc;
 
-use corelog_log_core::partition::PartitionLog;
 use corelog_runtime::sleep;
 
 use super::pace::CheckpointPace;
 use super::schedule::LAST_RETRY;
 use super::{CheckpointError, Checkpointer, Scope};
 use crate::LogFailure;
+use crate::partition::PartitionLog;
 
 impl Checkpointer {
     /// Completes the files of `logs` as a clean shutdown does, and takes them out of the open logs.

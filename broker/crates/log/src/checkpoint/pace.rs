@@ -8,9 +8,10 @@
 
 use std::time::Duration;
 
-use corelog_log_core::resources::Resources;
-use corelog_log_journal::{CheckpointGuard, JournalFiles};
 use corelog_log_scheduler::Pacer;
+
+use crate::journal::{CheckpointGuard, JournalFiles};
+use crate::resources::Resources;
 
 /// The logs are spread over a part of the time since the previous checkpoint began, up to this.
 const LONGEST_SPREAD: Duration = Duration::from_secs(10);

@@ -13,12 +13,12 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_log_core::canary::{Canary, is_planted};
 use corelog_runtime::sleep;
 use futures_util::future::select;
 
 use super::{CheckpointError, Checkpointer, Scope};
 use crate::LogFailure;
+use crate::canary::{Canary, is_planted};
 
 /// Retry backoff on a full disk.
 const RETRY: Duration = Duration::from_secs(1);

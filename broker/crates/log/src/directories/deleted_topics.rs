@@ -12,15 +12,15 @@ use std::pin::pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use corelog_log_core::partition::directory::{self, PARTITION_METADATA};
-use corelog_log_core::paths::{DATA_FOLDER, MAX_SMALL_FILE_BYTES};
-use corelog_log_core::resources::Resources;
-use corelog_log_core::segments::SegmentDeleter;
 use corelog_protocol::TopicId;
 use corelog_runtime::{Notify, Storage, now, sleep, unix_millis};
 use futures_util::future::{Either, LocalBoxFuture, select};
 
 use crate::LogError;
+use crate::partition::directory::{self, PARTITION_METADATA};
+use crate::paths::{DATA_FOLDER, MAX_SMALL_FILE_BYTES};
+use crate::resources::Resources;
+use crate::segments::SegmentDeleter;
 
 /// The directory of deleted topics, inside the data directory.
 const DELETED_DIR: &str = "deleted";

@@ -3,11 +3,11 @@
 use std::io;
 use std::path::Path;
 
-use corelog_log_core::partition::{LOST_OFFSETS, OffsetRanges, PartitionLog, Provenance};
-use corelog_log_core::paths::{QUARANTINE_DIR, quarantine_stem};
 use corelog_runtime::Storage;
 
 use crate::LogError;
+use crate::partition::{LOST_OFFSETS, OffsetRanges, PartitionLog, Provenance};
+use crate::paths::{QUARANTINE_DIR, quarantine_stem};
 
 const LARGEST_FILE: u64 = 16 << 20;
 

@@ -9,10 +9,10 @@
 
 use std::cell::{Cell, RefCell};
 
-use corelog_log_core::partition::{PartitionLog, Redundancy};
-use corelog_log_core::segments::log_file_name;
 use corelog_protocol::Offset;
 
+use crate::partition::{PartitionLog, Redundancy};
+use crate::segments::log_file_name;
 use crate::{LogFailure, ReadError, ShardLog};
 
 pub(super) struct CorruptBatches {

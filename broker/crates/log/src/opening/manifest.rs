@@ -18,17 +18,15 @@ use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 
-use corelog_log_core::canary::{Canary, is_planted};
-use corelog_log_core::partition::{
-    Gaps, LOST_OFFSETS, ListedSegment, Manifest, PartitionStart, first_dirty,
-};
-use corelog_log_core::segments::{
-    OFFSET_ENTRY_BYTES, ScanResult, ScanStart, Segment, Source, checksums, log_file_name, walk,
-};
 use corelog_protocol::Offset;
 use corelog_runtime::{DirEntry, File, OpenMode};
 
 use super::{LogLoader, Repairs};
+use crate::canary::{Canary, is_planted};
+use crate::partition::{Gaps, LOST_OFFSETS, ListedSegment, Manifest, PartitionStart, first_dirty};
+use crate::segments::{
+    OFFSET_ENTRY_BYTES, ScanResult, ScanStart, Segment, Source, checksums, log_file_name, walk,
+};
 use crate::{LogError, ReadError};
 
 /// A shorter segment is read from its start, whatever its index says.

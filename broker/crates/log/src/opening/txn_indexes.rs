@@ -5,11 +5,12 @@ use std::path::Path;
 use std::rc::Rc;
 
 use corelog_collections::InsertAll;
-use corelog_log_core::partition::{PartitionLog, PartitionStart, directory};
-use corelog_log_core::segments::Segment;
-use corelog_log_core::transactions::{EXTENSION, Summary, TransactionIndex, Transactions};
 use corelog_protocol::Offset;
 use corelog_runtime::DirEntry;
+
+use crate::partition::{PartitionLog, PartitionStart, directory};
+use crate::segments::Segment;
+use crate::transactions::{EXTENSION, Summary, TransactionIndex, Transactions};
 
 /// Indexes to verify before the log is served, in offset order, each with whether its file may be
 /// valid.

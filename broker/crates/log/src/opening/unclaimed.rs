@@ -8,19 +8,19 @@ use std::io;
 use std::path::Path;
 use std::rc::Rc;
 
-use corelog_log_core::canary::{Canary, is_planted};
-use corelog_log_core::partition::directory::{self, EPOCH_CHECKPOINT, PARTITION_METADATA};
-use corelog_log_core::partition::{PartitionStart, first_dirty};
-use corelog_log_core::paths::{DATA_FOLDER, MAX_SMALL_FILE_BYTES};
-use corelog_log_core::segments::{base_offset_of, was_never_used};
 use corelog_protocol::Offset;
 use corelog_runtime::{DirEntry, Storage};
 use corelog_types::TopicPartition;
 use futures_util::future::LocalBoxFuture;
 
 use super::DirSnapshot;
+use crate::canary::{Canary, is_planted};
 use crate::directories::ClaimLock;
+use crate::partition::directory::{self, EPOCH_CHECKPOINT, PARTITION_METADATA};
+use crate::partition::{PartitionStart, first_dirty};
+use crate::paths::{DATA_FOLDER, MAX_SMALL_FILE_BYTES};
 use crate::recovery::quarantine;
+use crate::segments::{base_offset_of, was_never_used};
 use crate::{LogConfig, LogError, PartitionLog, ShardLog};
 
 const REASON: &str = "a new replica's directory has no topic id, and only a new topic with one replica imports such a directory";

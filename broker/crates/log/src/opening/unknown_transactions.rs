@@ -13,15 +13,13 @@ use std::path::Path;
 use std::pin::pin;
 
 use corelog_config::OFFSETS_TOPIC;
-use corelog_log_core::partition::{PartitionLog, PartitionStart};
-use corelog_log_core::transactions::{
-    Aborted, EXTENSION, Scan, Summary, TransactionIndex, Transactions,
-};
 use corelog_protocol::{LeaderEpoch, Offset};
 use corelog_runtime::DirEntry;
 use futures_util::future::{Either, select};
 
+use crate::partition::{PartitionLog, PartitionStart};
 use crate::recovery::adoption::markers_for_open;
+use crate::transactions::{Aborted, EXTENSION, Scan, Summary, TransactionIndex, Transactions};
 use crate::{AppendError, LogError, ReadError, ShardLog};
 
 /// The extension of Kafka's producer state snapshots, written at each roll and at shutdown.

@@ -17,15 +17,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use corelog_collections::InsertAll;
-use corelog_log_core::partition::directory::{EPOCH_CHECKPOINT, last_epoch_in};
-use corelog_log_core::partition::{Gaps, ListedSegment, Manifest};
-use corelog_log_core::producers::Producers;
-use corelog_log_core::resources::Resources;
-use corelog_log_core::segments::{
-    FirstCrc, MAX_SEGMENT_BYTES, ScanResult, ScanStart, SegmentIndex, Source, base_offset_of,
-    checksums, find_batch, log_file_name, walk_with,
-};
-use corelog_log_core::transactions::{Checkpointed, EXTENSION as LIST_EXTENSION, Scan, Summary};
 use corelog_protocol::record::{BatchHeader, EndMarker};
 use corelog_protocol::{LeaderEpoch, Offset};
 use corelog_runtime::{BLOCK, File, OpenMode, Storage, unix_millis};
@@ -33,6 +24,15 @@ use corelog_types::TopicPartition;
 use crc32c::crc32c;
 
 use super::log_start_checkpoint::{LOG_START_CHECKPOINT, read_log_starts};
+use crate::partition::directory::{EPOCH_CHECKPOINT, last_epoch_in};
+use crate::partition::{Gaps, ListedSegment, Manifest};
+use crate::producers::Producers;
+use crate::resources::Resources;
+use crate::segments::{
+    FirstCrc, MAX_SEGMENT_BYTES, ScanResult, ScanStart, SegmentIndex, Source, base_offset_of,
+    checksums, find_batch, log_file_name, walk_with,
+};
+use crate::transactions::{Checkpointed, EXTENSION as LIST_EXTENSION, Scan, Summary};
 use crate::{LogConfig, LogError, PartitionStart};
 pub(crate) use transactions::markers_for_open;
 

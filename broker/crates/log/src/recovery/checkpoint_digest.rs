@@ -8,13 +8,12 @@ use std::io;
 use std::path::Path;
 
 use corelog_collections::DynSort;
-use corelog_log_core::paths::JOURNAL_FOLDER;
 use corelog_runtime::Storage;
+use crc32c::crc32c_append;
 use futures_util::future::LocalBoxFuture;
 
-use crc32c::crc32c_append;
-
 use crate::checkpoint::format::{HEADER_BYTES, header, start_checkpoint_path};
+use crate::paths::JOURNAL_FOLDER;
 use crate::{RecoveryError, ShardFile};
 
 /// A digest of all checkpoint headers, each of which contains its file's CRC.

@@ -23,11 +23,6 @@
 use std::io;
 use std::path::Path;
 
-use corelog_log_core::canary::{Canary, is_planted};
-use corelog_log_core::paths::{DATA_FOLDER, JOURNAL_FOLDER, QUARANTINE_DIR};
-use corelog_log_core::reread::read_with_retries;
-use corelog_log_core::resources::failure_marker;
-use corelog_log_core::segments::log_file_name;
 use corelog_protocol::ShardId;
 use corelog_runtime::wall_clock::system_millis;
 use corelog_runtime::{FileStamp, SpacePriority, Storage, is_full, is_media_error, sync_tree};
@@ -35,7 +30,12 @@ use futures_util::future::LocalBoxFuture;
 
 use super::KnownTopics;
 use super::scan::ShardJournal;
+use crate::canary::{Canary, is_planted};
 use crate::checkpoint::format::{HEADER_BYTES, header, start_checkpoint_path};
+use crate::paths::{DATA_FOLDER, JOURNAL_FOLDER, QUARANTINE_DIR};
+use crate::reread::read_with_retries;
+use crate::resources::failure_marker;
+use crate::segments::log_file_name;
 use crate::{Generation, RecoveryError, ShardFile};
 
 /// Records which file `start.checkpoint` was when the broker wrote it.

@@ -7,8 +7,6 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use corelog_log_core::paths::DATA_FOLDER;
-use corelog_log_journal::partial_blocks;
 use corelog_protocol::{PartitionIndex, TopicId};
 use corelog_runtime::{Progress, Storage};
 use corelog_types::TopicPartition;
@@ -21,6 +19,8 @@ use super::unreadable::lacks_space;
 use super::{KnownTopics, LOG_START_CHECKPOINT, Replayers, read_log_starts, write_log_start};
 use crate::RecoveryError;
 use crate::directories::{directories_of, needs_space};
+use crate::journal::partial_blocks;
+use crate::paths::DATA_FOLDER;
 
 /// Fails only if the disk does.
 pub(super) async fn complete_deleted(

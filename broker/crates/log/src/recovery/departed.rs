@@ -12,14 +12,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use corelog_collections::InsertAll;
-use corelog_log_core::partition::directory;
-use corelog_log_core::paths::{DATA_FOLDER, QUARANTINE_DIR, quarantine_stem};
 use corelog_protocol::TopicId;
 use corelog_runtime::{DirEntry, Storage, unix_millis};
 use corelog_types::TopicPartition;
 use futures_util::future::LocalBoxFuture;
 
 use super::{KnownTopics, Recovered};
+use crate::partition::directory;
+use crate::paths::{DATA_FOLDER, QUARANTINE_DIR, quarantine_stem};
 use crate::{LogError, RecoveryError};
 
 const NOT_PLACED: &str = "the metadata does not place the partition on this broker";

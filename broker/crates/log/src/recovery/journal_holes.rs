@@ -7,9 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use corelog_log_core::canary::{Canary, is_planted};
-use corelog_log_journal::{ScannedBody, ScannedGroup};
 use corelog_types::TopicPartition;
+
+use crate::canary::{Canary, is_planted};
+use crate::journal::{ScannedBody, ScannedGroup};
 
 /// Consecutive fsynced groups that are corrupt or missing.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -140,7 +141,7 @@ mod tests {
     use corelog_protocol::{PartitionIndex, TopicId};
 
     use super::*;
-    use corelog_log_journal::format::GroupHeader;
+    use crate::journal::format::GroupHeader;
 
     fn id(partition: i32) -> TopicPartition {
         TopicPartition {

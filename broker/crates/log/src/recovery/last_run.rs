@@ -8,20 +8,20 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use corelog_collections::InsertAll;
-use corelog_log_core::canary::{Canary, is_planted};
-use corelog_log_core::paths::{DATA_FOLDER, JOURNAL_FOLDER};
-use corelog_log_journal::format::GroupHeader;
-use corelog_log_journal::{ProgressFile, partial_blocks};
 use corelog_protocol::ShardId;
 use corelog_runtime::Storage;
 use corelog_types::TopicPartition;
 
 use super::RecoveryRules;
 use super::lost_checkpoints::{is_outdated, later_generation, unused_generation};
+use crate::canary::{Canary, is_planted};
 use crate::checkpoint::format::{
     Checkpoint, MAX_CHECKPOINT_BYTES, has_high_watermarks, has_wrong_format_number, other_format,
     start_checkpoint_path,
 };
+use crate::journal::format::GroupHeader;
+use crate::journal::{ProgressFile, partial_blocks};
+use crate::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use crate::{Generation, PartitionStart, RecoveryError, ShardFile};
 
 /// A file of saved blocks, or a checkpoint, is copied up to this size.

@@ -6,9 +6,6 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use corelog_log_core::paths::JOURNAL_FOLDER;
-use corelog_log_core::reread::{evidence_in, read_evidence, read_with_retries};
-use corelog_log_journal::format::{GROUP_HEADER_BYTES, GroupHeader};
 use corelog_runtime::{SpacePriority, Storage};
 use corelog_types::TopicPartition;
 
@@ -16,6 +13,9 @@ use super::last_run::{LastRun, QUARANTINE_PREFIX};
 use super::scan::ShardJournal;
 use super::{KnownTopics, RecoveryRules};
 use crate::checkpoint::format::{Checkpoint, HEADER_BYTES, MAX_CHECKPOINT_BYTES, header};
+use crate::journal::format::{GROUP_HEADER_BYTES, GroupHeader};
+use crate::paths::JOURNAL_FOLDER;
+use crate::reread::{evidence_in, read_evidence, read_with_retries};
 use crate::{Generation, RecoveryError, ShardFile};
 
 /// The file that records the newest generation. It is outside `journal/`, to detect a rollback of

@@ -34,11 +34,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use corelog_collections::InsertAll;
-use corelog_log_core::canary::{Canary, is_planted};
-use corelog_log_core::partition::Redundancy;
-use corelog_log_core::paths::{DATA_FOLDER, JOURNAL_FOLDER};
-use corelog_log_core::resources::failure_marker;
-use corelog_log_journal::partial_blocks;
 use corelog_protocol::TopicId;
 use corelog_runtime::{Progress, Storage};
 use corelog_types::TopicPartition;
@@ -46,6 +41,11 @@ use futures_util::future::LocalBoxFuture;
 
 use super::checkpoint::format::{Checkpoint, start_checkpoint_path};
 use super::{Generation, PartitionStart, RecoveryError};
+use crate::canary::{Canary, is_planted};
+use crate::journal::partial_blocks;
+use crate::partition::Redundancy;
+use crate::paths::{DATA_FOLDER, JOURNAL_FOLDER};
+use crate::resources::failure_marker;
 pub use checkpoint_digest::CheckpointDigest;
 use copied_directory::record_identity;
 pub use copied_directory::{is_journal_copied, sync_data_directory, sync_data_directory_blocking};

@@ -21,14 +21,6 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
-use corelog_log_core::canary::{Canary, is_planted};
-use corelog_log_core::partition::directory::{
-    EPOCH_CHECKPOINT, PARTITION_METADATA, owner_named_in,
-};
-use corelog_log_core::partition::{LOST_OFFSETS, OffsetRanges};
-use corelog_log_core::paths::DATA_FOLDER;
-use corelog_log_core::segments::base_offset_of;
-use corelog_log_journal::format::EntryKind;
 use corelog_protocol::Offset;
 use corelog_runtime::{BLOCK, Storage};
 use corelog_types::TopicPartition;
@@ -38,6 +30,12 @@ use super::copied_directory::predates_last_run;
 use super::last_run::{LastRun, LastShard};
 use super::owners::unlisted_owners;
 use super::scan::ShardJournal;
+use crate::canary::{Canary, is_planted};
+use crate::journal::format::EntryKind;
+use crate::partition::directory::{EPOCH_CHECKPOINT, PARTITION_METADATA, owner_named_in};
+use crate::partition::{LOST_OFFSETS, OffsetRanges};
+use crate::paths::DATA_FOLDER;
+use crate::segments::base_offset_of;
 use crate::{PartitionStart, RecoveryError, ShardFile};
 
 /// The size limit for Kafka's text files in a partition directory.
@@ -239,10 +237,10 @@ async fn changed_since_checkpoint(
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-    use corelog_log_core::segments::log_file_name;
     use corelog_runtime::Simulator;
 
     use super::*;
+    use crate::segments::log_file_name;
 
     #[test]
     fn only_a_repair_excuses_a_missing_first_segment() {

@@ -8,12 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use corelog_log_core::canary::{Canary, is_planted};
-use corelog_log_core::partition::ListedSegment;
-use corelog_log_core::producers::Producers;
-use corelog_log_core::segments::{ScanStart, log_file_name};
-use corelog_log_core::transactions::{self, Checkpointed};
-use corelog_log_journal::format::{EntryHeader, EntryKind};
 use corelog_protocol::Offset;
 use corelog_protocol::record::{Attributes, BatchHeader, EndMarker};
 use corelog_runtime::{BLOCK, DirEntry, File, TrailingBytes, unix_millis};
@@ -23,6 +17,12 @@ use super::segment_rewrite::{
     Disk, SegmentTail, Unsynced, open_for_writing, read_back, reconcile_indexes, remove_leftovers,
     write_end, write_padded,
 };
+use crate::canary::{Canary, is_planted};
+use crate::journal::format::{EntryHeader, EntryKind};
+use crate::partition::ListedSegment;
+use crate::producers::Producers;
+use crate::segments::{ScanStart, log_file_name};
+use crate::transactions::{self, Checkpointed};
 use crate::{PartitionStart, RecoveryError};
 
 /// Why a partition's replay was aborted.

@@ -10,11 +10,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use corelog_collections::InsertAll;
-use corelog_log_core::partition::Redundancy;
-use corelog_log_core::paths::DATA_FOLDER;
-use corelog_log_core::reread::read_with_retries;
-use corelog_log_core::segments::log_file_name;
-use corelog_log_journal::partial_blocks::{self, PartialBlocks};
 use corelog_runtime::{BLOCK, PartRead, Progress, Storage};
 use corelog_types::TopicPartition;
 use crc32c::crc32c;
@@ -23,6 +18,11 @@ use super::replay::replay_journal;
 use super::scan::ShardJournal;
 use super::unreadable::{is_unreadable, unreadable_reason};
 use super::{KnownTopics, Replayers};
+use crate::journal::partial_blocks::{self, PartialBlocks};
+use crate::partition::Redundancy;
+use crate::paths::DATA_FOLDER;
+use crate::reread::read_with_retries;
+use crate::segments::log_file_name;
 use crate::{Generation, PartitionStart, RecoveryError};
 
 /// What the replays of all journals begin with.

@@ -6,12 +6,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use corelog_log_core::canary::{Canary, is_planted};
-use corelog_log_core::paths::{DATA_FOLDER, JOURNAL_FOLDER};
-use corelog_log_core::segments::log_file_name;
-use corelog_log_journal::format::{EntryHeader, EntryKind};
-use corelog_log_journal::ring_scan::ScannedRing;
-use corelog_log_journal::{ScannedGroup, ScannedJournal};
 use corelog_runtime::{BLOCK, OpenMode, Storage};
 use corelog_types::TopicPartition;
 use futures_util::future::LocalBoxFuture;
@@ -22,6 +16,12 @@ use super::partition_replay::{PartitionReplay, ReplayError};
 use super::plan::{Outcome, ReplayPlan};
 use super::scan::ShardJournal;
 use super::segment_rewrite::{Disk, Unsynced, WRITE_BYTES};
+use crate::canary::{Canary, is_planted};
+use crate::journal::format::{EntryHeader, EntryKind};
+use crate::journal::ring_scan::ScannedRing;
+use crate::journal::{ScannedGroup, ScannedJournal};
+use crate::paths::{DATA_FOLDER, JOURNAL_FOLDER};
+use crate::segments::log_file_name;
 use crate::{PartitionStart, RecoveryError};
 
 /// The most bytes buffered across all partitions before they are written. A shard with less than twice

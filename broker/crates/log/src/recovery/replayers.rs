@@ -7,12 +7,12 @@
 use std::io;
 use std::path::Path;
 
-use corelog_log_core::paths::JOURNAL_FOLDER;
 use corelog_protocol::ShardId;
 use corelog_runtime::{Storage, remote};
 use futures_util::future::LocalBoxFuture;
 
 use crate::RecoveryError;
+use crate::paths::JOURNAL_FOLDER;
 
 /// The shards that recover the journals, as the first of them sees them. By default it is alone.
 pub struct Replayers {

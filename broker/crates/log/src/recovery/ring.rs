@@ -1,14 +1,14 @@
 //! Reads a shard's page cache ring, the file that holds appends until they are journaled, and tells
 //! whether acknowledged appends are missing from it.
 
-use corelog_log_core::canary::{Canary, is_planted};
-use corelog_log_core::options::{MAX_RING_BYTES, RING_GROWTH};
-use corelog_log_journal::ProgressFile;
-use corelog_log_journal::format::GroupHeader;
-use corelog_log_journal::ring_scan::ScannedRing;
 use corelog_runtime::Storage;
 
 use super::last_run::LastShard;
+use crate::canary::{Canary, is_planted};
+use crate::journal::ProgressFile;
+use crate::journal::format::GroupHeader;
+use crate::journal::ring_scan::ScannedRing;
+use crate::options::{MAX_RING_BYTES, RING_GROWTH};
 use crate::{Generation, RecoveryError, ShardFile};
 
 /// A ring is read in pieces, which overlap by the largest copy.

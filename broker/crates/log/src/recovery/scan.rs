@@ -4,9 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use corelog_collections::InsertAll;
-use corelog_log_core::paths::JOURNAL_FOLDER;
-use corelog_log_journal::ring_scan::ScannedRing;
-use corelog_log_journal::{ScannedJournal, scan_shard_journals};
 use corelog_runtime::Storage;
 use corelog_types::TopicPartition;
 use futures_util::future::LocalBoxFuture;
@@ -18,6 +15,9 @@ use super::omitted::may_omit_any;
 use super::owners::assign_owners;
 use super::ring::{find_loss, read_ring};
 use super::{KnownTopics, Replayers};
+use crate::journal::ring_scan::ScannedRing;
+use crate::journal::{ScannedJournal, scan_shard_journals};
+use crate::paths::JOURNAL_FOLDER;
 use crate::{Generation, RecoveryError};
 
 /// The journal of one shard, and what else its replay must know.

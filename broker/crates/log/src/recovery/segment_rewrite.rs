@@ -6,11 +6,6 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use corelog_log_core::paths::DATA_FOLDER;
-use corelog_log_core::segments::{
-    ScanResult, ScanStart, SegmentIndex, Source, base_offset_of, checksums, log_file_name,
-    walk_with,
-};
 use corelog_protocol::Offset;
 use corelog_protocol::record::{BatchHeader, EndMarker};
 use corelog_runtime::{
@@ -19,6 +14,11 @@ use corelog_runtime::{
 };
 
 use crate::RecoveryError;
+use crate::paths::DATA_FOLDER;
+use crate::segments::{
+    ScanResult, ScanStart, SegmentIndex, Source, base_offset_of, checksums, log_file_name,
+    walk_with,
+};
 
 /// Bytes of one write.
 pub(super) const WRITE_BYTES: usize = 1 << 20;

@@ -8,10 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use corelog_log_core::canary::{Canary, is_planted};
-use corelog_log_core::partition::Redundancy;
-use corelog_log_core::paths::DATA_FOLDER;
-use corelog_log_journal::partial_blocks;
 use corelog_runtime::{Progress, Storage, is_full};
 use corelog_types::TopicPartition;
 
@@ -20,6 +16,10 @@ use super::plan::{Outcome, ReplayPlan};
 use super::scan::scan;
 use super::{KnownTopics, Replayers, Suspect};
 use crate::RecoveryError;
+use crate::canary::{Canary, is_planted};
+use crate::journal::partial_blocks;
+use crate::partition::Redundancy;
+use crate::paths::DATA_FOLDER;
 
 /// The start of such a partition's reason. It is stored, and must not change.
 const UNREADABLE: &str = "startup could not read ";

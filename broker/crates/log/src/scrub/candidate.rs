@@ -12,7 +12,6 @@
 
 use std::ops::Range;
 
-use corelog_log_core::partition::PartitionLog;
 use corelog_protocol::record::{Attributes, BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES};
 use corelog_protocol::record::{BatchHeader, BatchView, CRC_COVERS_FROM, split_batches};
 use corelog_protocol::{LeaderEpoch, Offset};
@@ -22,6 +21,7 @@ use super::named::{Condition, NamedBatches};
 use super::reader::PacedReader;
 use super::scan::{CorruptRange, MAGIC, RawHeader};
 use super::{Fetch, RepairBatches};
+use crate::partition::PartitionLog;
 
 /// What the other replicas have sent for one range.
 pub(super) struct Candidate {

@@ -5,11 +5,11 @@ use std::cell::{Cell, OnceCell};
 use std::io;
 use std::path::Path;
 
-use corelog_log_core::paths::ShardFile;
-use corelog_log_core::resources::Resources;
 use corelog_runtime::is_media_error;
 
 use crate::checkpoint::format::{Checkpoint, MAX_CHECKPOINT_BYTES, start_checkpoint_path};
+use crate::paths::ShardFile;
+use crate::resources::Resources;
 
 /// The copy of `start.checkpoint` may take the shard's memory divided by this.
 const COPY_MEMORY_SHARE: usize = 16;

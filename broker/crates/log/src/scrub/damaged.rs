@@ -8,9 +8,6 @@ use std::ops::Range;
 use std::path::Path;
 
 use bytes::Bytes;
-use corelog_log_core::partition::directory::owner_of;
-use corelog_log_core::resources::Resources;
-use corelog_log_core::segments::{base_offset_of, log_file_name};
 use corelog_log_scheduler::{IoClass, IoKind};
 use corelog_protocol::Offset;
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchHeader, BatchView};
@@ -22,6 +19,9 @@ use super::reader::failed;
 use super::scan::{MAGIC, MAGIC_AT};
 use super::source::READ_BYTES;
 use super::{PATCH_MEMORY_SHARE, RepairBatches, RepairError};
+use crate::partition::directory::owner_of;
+use crate::resources::Resources;
+use crate::segments::{base_offset_of, log_file_name};
 
 /// Returns `None` if the replica in `dir` has no intact batch at `offsets.start`.
 pub(crate) async fn read_damaged(

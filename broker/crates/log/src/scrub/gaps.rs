@@ -7,8 +7,6 @@ use std::io;
 use std::ops::Range;
 use std::rc::Rc;
 
-use corelog_log_core::partition::{LOST_OFFSETS, PartitionLog, Provenance};
-use corelog_log_core::segments::{MAX_SEGMENT_BYTES, Segment, log_file_name};
 use corelog_log_scheduler::IoClass;
 use corelog_protocol::Offset;
 use corelog_protocol::record::{BatchView, split_batches};
@@ -20,6 +18,8 @@ use super::patch::{Fit, Patch, has_every_record};
 use super::reader::{PacedReader, failed, lock_files};
 use super::source::aborted_batches;
 use super::{RepairBatches, RepairError, finish_segment, max_patch_bytes, rewrite, scan};
+use crate::partition::{LOST_OFFSETS, PartitionLog, Provenance};
+use crate::segments::{MAX_SEGMENT_BYTES, Segment, log_file_name};
 
 const OTHER_EPOCH: &str = "it has another leader epoch for their offsets";
 

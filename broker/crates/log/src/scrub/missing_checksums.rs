@@ -7,14 +7,14 @@
 
 use std::rc::Rc;
 
-use corelog_log_core::partition::PartitionLog;
-use corelog_log_core::segments::checksums::{self, FileError};
-use corelog_log_core::segments::{Checksums, Segment};
 use corelog_log_scheduler::IoClass;
 use corelog_runtime::SpacePriority;
 
 use super::reader::{PacedReader, failed};
 use super::{RepairError, Scrub, finish_segment, scan};
+use crate::partition::PartitionLog;
+use crate::segments::checksums::{self, FileError};
+use crate::segments::{Checksums, Segment};
 
 pub(super) async fn complete_checksums(log: &PartitionLog) -> Result<(), RepairError> {
     let pending: Vec<Rc<Segment>> = {

@@ -27,7 +27,6 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use corelog_log_core::partition::PartitionLog;
 use corelog_log_scheduler::IoClass;
 use corelog_protocol::Offset;
 use corelog_runtime::sleep;
@@ -35,6 +34,7 @@ use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 
 use crate::ReadError;
+use crate::partition::PartitionLog;
 pub(crate) use checkpoints::CheckpointScrub;
 pub(crate) use damaged::read_damaged;
 use reader::PacedReader;

@@ -6,8 +6,6 @@ use std::io;
 use std::ops::Range;
 use std::rc::Rc;
 
-use corelog_log_core::partition::PartitionLog;
-use corelog_log_core::segments::checksums;
 use corelog_log_scheduler::IoClass;
 use corelog_protocol::Offset;
 
@@ -15,6 +13,8 @@ use super::patch::piece_crc;
 use super::reader::{PacedReader, failed};
 use super::{RepairError, scan, sidecars};
 use crate::ReadError;
+use crate::partition::PartitionLog;
+use crate::segments::checksums;
 
 /// What the `.checksums` files say of some base offsets, from the best to the worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

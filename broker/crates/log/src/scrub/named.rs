@@ -5,7 +5,6 @@
 
 use std::ops::Range;
 
-use corelog_log_core::partition::LogState;
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES};
 use corelog_protocol::record::{BatchHeader, CRC_COVERS_FROM};
 use corelog_protocol::{LeaderEpoch, Offset};
@@ -15,6 +14,7 @@ use zerocopy::FromBytes;
 use super::RepairError;
 use super::reader::PacedReader;
 use super::scan::{CorruptRange, MAGIC, RawHeader};
+use crate::partition::LogState;
 
 /// Each corrupt batch costs a call. This also bounds the search for a base offset that has moved.
 const MAX_CORRUPT_BATCHES: usize = 64;

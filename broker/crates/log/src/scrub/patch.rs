@@ -17,8 +17,6 @@
 
 use std::ops::Range;
 
-use corelog_log_core::canary::{Canary, is_planted};
-use corelog_log_core::segments::checksums::CoveredPiece;
 use corelog_protocol::Offset;
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchView, CRC_COVERS_FROM, split_batches};
 
@@ -28,6 +26,8 @@ use super::reader::PacedReader;
 use super::scan::{CorruptRange, MAGIC_AT, RawHeader};
 use super::source::aborted_batches;
 use super::{Fetch, RepairError, max_patch_bytes, sidecars};
+use crate::canary::{Canary, is_planted};
+use crate::segments::checksums::CoveredPiece;
 
 /// Checked batches that replace `bytes` of a segment.
 pub(super) struct Patch {

@@ -4,13 +4,13 @@ use std::io;
 use std::path::Path;
 use std::rc::Rc;
 
-use corelog_log_core::partition::PartitionLog;
-use corelog_log_core::segments::Segment;
 use corelog_log_scheduler::{IoClass, IoKind, Pacer};
 use corelog_protocol::Offset;
 use corelog_runtime::{BLOCK, ReadBuffer, is_media_error};
 
 use super::RepairError;
+use crate::partition::PartitionLog;
+use crate::segments::Segment;
 
 /// The part of a segment that the last checkpoint covers.
 pub(super) struct PacedReader<'a> {

@@ -14,9 +14,6 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_log_core::partition::PartitionLog;
-use corelog_log_core::segments::{FirstCrc, SIDECAR_EXTENSIONS, Segment, checksums};
-use corelog_log_core::transactions;
 use corelog_protocol::record::BATCH_HEADER_BYTES;
 use corelog_runtime::{BLOCK, File, OpenMode, SpacePriority, is_full, is_media_error, timeout};
 
@@ -25,6 +22,9 @@ use super::patch::{Fit, Patch};
 use super::reader::{PacedReader, failed};
 use super::scan::RawHeader;
 use crate::LogFailure;
+use crate::partition::PartitionLog;
+use crate::segments::{FirstCrc, SIDECAR_EXTENSIONS, Segment, checksums};
+use crate::transactions;
 
 /// The ending of a repaired copy that has not replaced its segment yet.
 pub(crate) const TEMPORARY_SUFFIX: &str = ".log.tmp";

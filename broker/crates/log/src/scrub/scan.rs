@@ -1,13 +1,11 @@
 //! Locates the corrupt batches of a segment: from the last intact batch to the next one.
 //!
-//! The checks are those of [a read](corelog_log_core::reading), and the `.checksums` file. No CRC covers a
+//! The checks are those of [a read](crate::reading), and the `.checksums` file. No CRC covers a
 //! batch's base offset, so that of a batch after a gap or after corruption counts only if the next
 //! batch agrees with it. Otherwise both are corrupt: either may have moved.
 
 use std::ops::Range;
 
-use corelog_log_core::segments::SegmentIndex;
-use corelog_log_core::segments::checksums::{self, Checksums, CoveredPiece};
 use corelog_protocol::Offset;
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES, BatchError};
 use corelog_protocol::record::{BatchHeader, CRC_COVERS_FROM};
@@ -17,6 +15,8 @@ use zerocopy::FromBytes;
 
 use super::reader::PacedReader;
 use super::{RepairError, max_patch_bytes};
+use crate::segments::SegmentIndex;
+use crate::segments::checksums::{self, Checksums, CoveredPiece};
 
 /// With more corrupt ranges than this, the rest of the segment counts as one.
 const MAX_RANGES: usize = 1024;

@@ -3,12 +3,12 @@
 
 use std::io;
 
-use corelog_log_core::segments::SegmentIndex;
-use corelog_log_core::segments::checksums::{self, CoveredPiece};
 use corelog_runtime::is_full;
 
 use super::RepairError;
 use super::reader::{PacedReader, failed};
+use crate::segments::SegmentIndex;
+use crate::segments::checksums::{self, CoveredPiece};
 
 /// The pieces of a closed segment's `.checksums` file. A corrupt file is removed: it is optional.
 pub(super) async fn read_checksums(

@@ -3,8 +3,6 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use corelog_log_core::partition::PartitionLog;
-use corelog_log_core::transactions::Aborted;
 use corelog_log_scheduler::IoClass;
 use corelog_protocol::Offset;
 use corelog_protocol::record::{BatchView, split_batches};
@@ -12,6 +10,8 @@ use corelog_protocol::record::{BatchView, split_batches};
 use super::RepairError;
 use super::moved::{BaseOffsets, check_base_offsets};
 use super::reader::failed;
+use crate::partition::PartitionLog;
+use crate::transactions::Aborted;
 
 /// The size of one read, unless a single batch is larger.
 pub(super) const READ_BYTES: usize = 1 << 20;

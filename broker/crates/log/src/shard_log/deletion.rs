@@ -4,16 +4,16 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use corelog_log_core::canary::{Canary, is_planted};
-use corelog_log_core::partition::{PartitionLog, directory};
-use corelog_log_core::paths::DATA_FOLDER;
-use corelog_log_core::segments::base_offset_of;
 use corelog_runtime::OpenMode;
 use corelog_types::TopicPartition;
 use futures_util::future::LocalBoxFuture;
 
+use crate::canary::{Canary, is_planted};
 use crate::directories::shard_needs_space;
+use crate::partition::{PartitionLog, directory};
+use crate::paths::DATA_FOLDER;
 use crate::recovery::write_log_start;
+use crate::segments::base_offset_of;
 use crate::{LogError, ShardLog};
 
 impl ShardLog {

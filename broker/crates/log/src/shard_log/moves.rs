@@ -4,11 +4,11 @@
 //! them, and the old one [forgets](ShardLog::forget_logs) them. Only then does the new shard open
 //! them. So a checkpoint always lists a log, and it does not change while two list it.
 
-use corelog_log_core::canary::{Canary, is_planted};
-use corelog_log_core::partition::directory;
 use corelog_types::TopicPartition;
 use futures_util::future::{LocalBoxFuture, join_all};
 
+use crate::canary::{Canary, is_planted};
+use crate::partition::directory;
 use crate::{LogFailure, PartitionStart, ShardLog};
 
 /// A partition's entry in the checkpoints.

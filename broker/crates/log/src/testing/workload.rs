@@ -7,8 +7,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::BufMut;
-use corelog_log_core::segments::base_offset_of;
-use corelog_log_core::segments::checksums::{Checksums, EXTENSION};
 use corelog_protocol::record::{BatchView, split_batches};
 use corelog_protocol::{Durability, Offset};
 use corelog_runtime::{SimulatedDisk, Storage, is_full, sleep, spawn};
@@ -18,6 +16,8 @@ use rand::{Rng, SeedableRng};
 
 use super::model::{Fault, Model};
 use super::rig::{EPOCH, Rig, keyed_batch, pools, small_options, start_if_recovered, synced};
+use crate::segments::base_offset_of;
+use crate::segments::checksums::{Checksums, EXTENSION};
 use crate::{
     AppendError, CompactionConfig, LogConfig, LogOptions, PartitionLog, RecoveryError, ShardLog,
 };

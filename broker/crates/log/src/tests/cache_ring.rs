@@ -4,14 +4,14 @@
 use std::path::Path;
 use std::time::Duration;
 
-use corelog_log_core::canary::{Canary, plant};
-use corelog_log_journal::format::GROUP_HEADER_BYTES;
-use corelog_log_journal::ring_scan::copies_in;
 use corelog_protocol::{Durability, Offset, ShardId};
 use corelog_runtime::sim::{Fault, Operation};
 use corelog_runtime::{SimulatedDisk, Simulator, now, sleep};
 
 use super::shared_disk::{append, configs};
+use crate::canary::{Canary, plant};
+use crate::journal::format::GROUP_HEADER_BYTES;
+use crate::journal::ring_scan::copies_in;
 use crate::testing::rig::{Rig, batch, known, partition, small_options, start, storage};
 use crate::{PartitionLog, Recovered, ShardFile, recover};
 

@@ -6,13 +6,13 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use corelog_log_core::canary::{Canary, plant};
 use corelog_protocol::{Durability, Offset};
 use corelog_runtime::{Simulator, now, sleep, timeout};
 use futures_util::future::{Either, select};
 
 use super::shared_disk::{Broker, append, configs, options};
 use crate::DiskOptions;
+use crate::canary::{Canary, plant};
 use crate::testing::rig::{batch, storage};
 
 /// The scheduler is told of this bandwidth. The disk itself has no limit, so only pacing shows.

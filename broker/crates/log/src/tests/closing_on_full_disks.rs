@@ -10,7 +10,6 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_log_core::canary::{Canary, is_planted, plant};
 use corelog_protocol::{Durability, Offset};
 use corelog_runtime::sim::{Fault as DiskFault, Operation, SimulatedDisk};
 use corelog_runtime::testing::seeds;
@@ -18,6 +17,7 @@ use corelog_runtime::{BLOCK, Simulator, Task, sleep, spawn};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use crate::canary::{Canary, is_planted, plant};
 use crate::testing::model::{Fault, Model};
 use crate::testing::rig::{EPOCH, Rig, batch, small_options, start, start_any, storage, synced};
 use crate::testing::workload::{

@@ -10,7 +10,6 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_log_core::canary::{Canary, plant};
 use corelog_protocol::record::{BatchBuilder, Header, split_batches};
 use corelog_protocol::{Compression, Durability, Offset, Timestamp};
 use corelog_runtime::testing::seeds;
@@ -19,6 +18,7 @@ use futures_util::future::select;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use crate::canary::{Canary, plant};
 use crate::testing::rig::{EPOCH, Rig, small_options, start_any, storage, synced};
 use crate::testing::workload::Stop;
 use crate::{CompactionConfig, CompactionOptions, LogConfig, LogOptions, PartitionLog};

@@ -12,8 +12,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use corelog_log_core::canary::{Canary, plant};
-use corelog_log_journal::format::{GROUP_HEADER_BYTES, GroupHeader};
+use corelog_protocol::ShardId;
 use corelog_runtime::sim::SimulatedDisk;
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{BLOCK, Simulator, Storage};
@@ -21,13 +20,14 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::ShardFile;
+use crate::canary::{Canary, plant};
 use crate::checkpoint::format::{Checkpoint, start_checkpoint_path};
+use crate::journal::format::{GROUP_HEADER_BYTES, GroupHeader};
 use crate::testing::model::Fault;
 use crate::testing::rig::{Rig, start_any, storage};
 use crate::testing::workload::{
     Stop, append_durably, check_all, check_served, new_models, plan, round_of_appends,
 };
-use corelog_protocol::ShardId;
 
 const SEEDS: u64 = 400;
 

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use corelog_log_core::canary::{Canary, plant};
 use corelog_protocol::{Offset, Timestamp};
 use corelog_runtime::sim::SimulatedDisk;
 use corelog_runtime::{BufferPool, Simulator};
 
+use crate::canary::{Canary, plant};
 use crate::testing::rig::{EPOCH, batch, small_options, start, start_with_pool, storage, synced};
 use crate::{LogConfig, PartitionLog, ReadError};
 

@@ -4,12 +4,12 @@
 use std::path::Path;
 use std::time::Duration;
 
-use corelog_log_core::canary::{Canary, plant};
 use corelog_protocol::{Offset, TopicId};
 use corelog_runtime::{Simulator, sleep};
 use corelog_types::TopicPartition;
 use futures_util::future::join;
 
+use crate::canary::{Canary, plant};
 use crate::testing::rig::{EPOCH, batch, partition, small_options, start, storage, synced};
 use crate::{LogConfig, LogError, PartitionStart};
 

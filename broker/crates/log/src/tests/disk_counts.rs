@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use corelog_log_core::canary::{Canary, plant};
 use corelog_protocol::{Durability, Offset, ShardId};
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{Simulator, now};
@@ -11,6 +10,7 @@ use futures_util::future::join_all;
 use super::shared_disk::{
     self, Broker, CLOUD_VOLUME, Limits, NVME_DRIVE, SPINNING_DISK, append, configs,
 };
+use crate::canary::{Canary, plant};
 use crate::testing::rig::{batch, known, partition, small_options, start, storage, synced};
 use crate::{DiskOptions, LogConfig, LogOptions, Recovered, ShardFile, recover};
 

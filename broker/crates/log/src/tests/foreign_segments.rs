@@ -3,11 +3,11 @@
 
 use std::path::{Path, PathBuf};
 
-use corelog_log_core::segments::log_file_name;
 use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{Compression, Offset, Timestamp};
 use corelog_runtime::{SimulatedDisk, Simulator, unix_millis};
 
+use crate::segments::log_file_name;
 use crate::testing::rig::{EPOCH, Rig, keyed_batch, small_options, start, storage, synced};
 use crate::{CompactionConfig, LogConfig, PartitionLog, ReadError};
 

@@ -7,18 +7,6 @@ use std::mem::offset_of;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use corelog_log_core::partition::{Gaps, ListedSegment, Manifest, directory};
-use corelog_log_core::producers::{
-    PRODUCER_BYTES, REMEMBERED_RUNS, RUN_BYTES, example_producers,
-    example_producers_in_transactions,
-};
-use corelog_log_core::segments::checksums::{self, Checksums};
-use corelog_log_core::segments::{
-    FirstCrc, MAX_SEGMENT_BYTES, OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES, log_file_name,
-};
-use corelog_log_core::transactions::{self, Checkpointed, example_transactions};
-use corelog_log_journal::format::{self, Entries, EntryHeader, EntryKind, GroupHeader};
-use corelog_log_journal::partial_blocks;
 use corelog_metadata::properties;
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BATCH_MAGIC, BatchHeader, CRC_COVERS_FROM};
 use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId};
@@ -27,6 +15,18 @@ use corelog_types::TopicPartition;
 
 use crate::checkpoint::format as checkpoint;
 use crate::checkpoint::format::Checkpoint;
+use crate::journal::format::{self, Entries, EntryHeader, EntryKind, GroupHeader};
+use crate::journal::partial_blocks;
+use crate::partition::{Gaps, ListedSegment, Manifest, directory};
+use crate::producers::{
+    PRODUCER_BYTES, REMEMBERED_RUNS, RUN_BYTES, example_producers,
+    example_producers_in_transactions,
+};
+use crate::segments::checksums::{self, Checksums};
+use crate::segments::{
+    FirstCrc, MAX_SEGMENT_BYTES, OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES, log_file_name,
+};
+use crate::transactions::{self, Checkpointed, example_transactions};
 use crate::{Generation, PartitionStart};
 
 fn constants() -> Vec<(String, String)> {

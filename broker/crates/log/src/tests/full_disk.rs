@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_log_core::canary::{Canary, plant};
 use corelog_protocol::{Offset, ShardId};
 use corelog_runtime::sim::Fault::NoSpace;
 use corelog_runtime::sim::Operation;
@@ -14,6 +13,7 @@ use corelog_runtime::{BufferPool, Simulator, Storage, now, sleep};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use crate::canary::{Canary, plant};
 use crate::testing::model::{Fault, Model};
 use crate::testing::rig::{
     EPOCH, MEMORY, Rig, batch, keyed_batch, known, partition, small_options, start,

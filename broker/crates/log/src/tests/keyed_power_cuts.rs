@@ -7,7 +7,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_log_core::canary::{Canary, plant};
 use corelog_protocol::Durability::{self, Memory, Sync, Written};
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{BufferPool, SimulatedDisk, Simulator, sleep, spawn};
@@ -16,6 +15,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::shared_disk::{CLOUD_VOLUME, NVME_DRIVE, SPINNING_DISK};
+use crate::canary::{Canary, plant};
 use crate::testing::model::Model;
 use crate::testing::rig::{Rig, small_options, start_with_pool, storage};
 use crate::testing::workload::{acknowledge, check_all, pick, rearrange, try_append_one};

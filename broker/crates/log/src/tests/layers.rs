@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// From the highest to the lowest, as the `lib.rs` of this crate and of `corelog-log-core` show them.
-/// Unlisted modules are the lowest.
-const LAYERS: [&str; 16] = [
+/// From the highest to the lowest, as `lib.rs` shows them. Unlisted modules are the lowest.
+const LAYERS: [&str; 19] = [
     "released",
+    "formats",
     "parts",
     "inspect",
     "replica_quarantine",
@@ -16,6 +16,8 @@ const LAYERS: [&str; 16] = [
     "recovery",
     "scrub",
     "checkpoint",
+    "directories",
+    "journal",
     "compaction",
     "truncation",
     "reading",
@@ -147,15 +149,11 @@ fn forbidden(inside: &Path, text: &str, exported: &BTreeMap<String, String>) -> 
 
 #[test]
 fn no_file_uses_a_layer_above_its_own() {
-    assert_layers("src", ("recover", "recovery"));
-    assert_layers("../log-core/src", ("LogError", "error"));
-}
-
-/// `name` is a re-export of `layer`, which shows that the crate's re-exports were parsed.
-fn assert_layers(sources: &str, (name, layer): (&str, &str)) {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join(sources);
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let exported = exported(&std::fs::read_to_string(root.join("lib.rs")).unwrap());
-    assert_eq!(exported[name], layer);
+    // The re-exports were parsed.
+    assert_eq!(exported["recover"], "recovery");
+    assert_eq!(exported["LogError"], "error");
     let mut all = Vec::new();
     files(&root, &mut all);
     let mut found = Vec::new();

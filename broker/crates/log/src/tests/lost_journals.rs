@@ -3,12 +3,12 @@
 
 use std::path::Path;
 
-use corelog_log_journal::ProgressFile;
-use corelog_log_journal::format::GROUP_HEADER_BYTES;
 use corelog_protocol::{Durability, ShardId};
 use corelog_runtime::Simulator;
 use corelog_runtime::sim::SimulatedDisk;
 
+use crate::journal::ProgressFile;
+use crate::journal::format::GROUP_HEADER_BYTES;
 use crate::testing::rig::{EPOCH, batch, known, partition, small_options, start, storage};
 use crate::{Generation, LogConfig, Recovered, ShardFile, recover};
 

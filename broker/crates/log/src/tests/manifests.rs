@@ -2,13 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
-use corelog_log_core::canary::{Canary, plant};
-use corelog_log_core::segments::log_file_name;
 use corelog_protocol::Offset;
 use corelog_runtime::{Progress, Simulator};
 
+use crate::canary::{Canary, plant};
 use crate::checkpoint::format::{Checkpoint, start_checkpoint_path};
 use crate::inspect::SegmentManifest;
+use crate::segments::log_file_name;
 use crate::testing::rig::{
     EPOCH, Rig, batch, keyed_batch, known, partition, small_options, start, start_any, storage,
     synced,

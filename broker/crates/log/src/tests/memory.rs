@@ -4,13 +4,13 @@
 use std::future::Future;
 use std::time::Duration;
 
-use corelog_log_core::resources::ControlEntry;
 use corelog_protocol::record::{ProducerStamp, patch_producer};
 use corelog_protocol::{Durability, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use corelog_runtime::sim::{Fault, Operation};
 use corelog_runtime::{AppendBuffer, BLOCK, BufferPool, Charge, Simulator, spawn, timeout};
 use futures_util::future::join_all;
 
+use crate::resources::ControlEntry;
 use crate::testing::rig::{EPOCH, batch, small_options, start_with_pool, storage, synced};
 use crate::{AppendError, LogConfig, LogOptions, MemoryWait, PartitionLog, ReadLimits};
 

@@ -4,7 +4,6 @@ use std::future::pending;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use corelog_log_core::canary::{Canary, plant};
 use corelog_protocol::Durability;
 use corelog_runtime::sim::SimulatedDisk;
 use corelog_runtime::testing::seeds;
@@ -13,6 +12,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::closing_on_full_disks::Load;
+use crate::canary::{Canary, plant};
 use crate::checkpoint::format::Checkpoint;
 use crate::testing::model::Fault;
 use crate::testing::rig::{EPOCH, batch, known, small_options, start, start_any, storage};

@@ -6,13 +6,13 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_log_core::partition::WriteOutMode;
 use corelog_protocol::{Durability, Offset};
 use corelog_runtime::sim::Operation;
 use corelog_runtime::{Simulator, now, sleep, spawn, unix_millis};
 use futures_util::future::join;
 
 use super::shared_disk::{Broker, SPINNING_DISK, append, configs, holds_records, options};
+use crate::partition::WriteOutMode;
 use crate::testing::rig::{EPOCH, batch, start, storage, synced};
 use crate::{DiskOptions, LogConfig, PartitionLog, ShardLog};
 

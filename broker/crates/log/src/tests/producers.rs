@@ -11,7 +11,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use corelog_log_core::canary::{Canary, plant};
 use corelog_protocol::record::{BatchBuilder, ProducerStamp};
 use corelog_protocol::{
     Compression, Durability, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp,
@@ -22,6 +21,7 @@ use futures_util::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use crate::canary::{Canary, plant};
 use crate::testing::rig::{EPOCH, Rig, partition, small_options, start, storage};
 use crate::{LogConfig, LogOptions, PartitionLog, ShardLog};
 
@@ -544,10 +544,10 @@ fn batches_that_only_their_segment_holds_are_remembered() {
     let mut bytes = one(7, 3, 0).encode(b"v").to_vec();
     corelog_protocol::record::patch_base_offset(&mut bytes, Offset::ZERO, EPOCH);
     let dir = std::path::Path::new("data/topic-1");
-    let claimed = corelog_log_core::partition::directory::partition_metadata(id.topic_id);
+    let claimed = crate::partition::directory::partition_metadata(id.topic_id);
     disk.put(&dir.join("partition.metadata"), claimed.as_bytes())
         .unwrap();
-    let segment = corelog_log_core::segments::log_file_name(Offset::ZERO);
+    let segment = crate::segments::log_file_name(Offset::ZERO);
     disk.put(&dir.join(&segment), &bytes).unwrap();
     simulator.run(async {
         let configs = vec![LogConfig::default(); 2];

@@ -5,13 +5,13 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_log_core::partition::{WriteOutMode, first_dirty};
 use corelog_protocol::record::{patch_base_offset, split_batches};
 use corelog_protocol::{Durability, Offset};
 use corelog_runtime::sim::{Fault, Operation};
 use corelog_runtime::{BLOCK, BufferPool, OpenMode, Simulator, Storage, sleep, spawn};
 use futures_util::future::join;
 
+use crate::partition::{WriteOutMode, first_dirty};
 use crate::testing::rig::{EPOCH, Rig, batch, small_options, start, storage, synced};
 use crate::{LogConfig, PartitionLog, ReadError, RearrangeError};
 

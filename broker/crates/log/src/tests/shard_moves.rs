@@ -9,7 +9,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_log_core::canary::{Canary, plant};
 use corelog_protocol::Durability::{self, Sync, Written};
 use corelog_protocol::ShardId;
 use corelog_runtime::testing::seeds;
@@ -17,6 +16,7 @@ use corelog_runtime::{BufferPool, Simulator, Storage, sleep, spawn};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use crate::canary::{Canary, plant};
 use crate::testing::model::Model;
 use crate::testing::rig::{known, partition, small_options, storage};
 use crate::testing::workload::{acknowledge, pick, rearrange, try_append_one};

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use corelog_log_core::resources::failure_marker;
-use corelog_log_journal::format::{GROUP_HEADER_BYTES, GroupHeader};
 use corelog_protocol::{Durability, Offset};
 use corelog_runtime::sim::{Fault, Operation, SimulatedDisk};
 use corelog_runtime::{BLOCK, Simulator, sleep};
 use corelog_types::TopicPartition;
 
 use crate::checkpoint::format::{Checkpoint, start_checkpoint_path};
+use crate::journal::format::{GROUP_HEADER_BYTES, GroupHeader};
+use crate::resources::failure_marker;
 use crate::testing::rig::{
     EPOCH, Rig, batch, known, partition, small_options, start_any, storage, synced,
 };

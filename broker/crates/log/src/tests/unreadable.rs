@@ -5,12 +5,12 @@
 
 use std::path::Path;
 
-use corelog_log_core::resources::failure_marker;
 use corelog_protocol::Offset;
 use corelog_protocol::record::split_batches;
 use corelog_runtime::Simulator;
 use corelog_runtime::sim::{Fault, Operation};
 
+use crate::resources::failure_marker;
 use crate::testing::rig::{
     EPOCH, batch, known, partition, small_options, start, start_any, storage, synced,
 };

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use corelog_config::TRANSACTIONS_TOPIC;
-use corelog_log_core::transactions::Scan;
 use corelog_protocol::record::{EndMarker, patch_base_offset};
 use corelog_protocol::{LeaderEpoch, Offset, Timestamp, TransactionOutcome};
 use corelog_runtime::unix_millis;
 
 use super::{Adoption, ScannedLog, ScannedSegment};
 use crate::LogError;
+use crate::transactions::Scan;
 
 impl Adoption<'_> {
     /// Rejects another cluster's `__transaction_state`, whose producer ids and open transactions

@@ -9,7 +9,6 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_log_core::canary::{Canary, plant};
 use corelog_protocol::record::{
     BatchView, EndMarker, ProducerStamp, empty_batch, patch_base_offset, patch_producer,
 };
@@ -18,6 +17,7 @@ use corelog_protocol::{
 };
 use corelog_runtime::{Simulator, Storage, sleep};
 
+use crate::canary::{Canary, plant};
 use crate::testing::rig::{Rig, batch, small_options, start, storage, synced};
 use crate::{AppendError, LogConfig, PartitionLog};
 

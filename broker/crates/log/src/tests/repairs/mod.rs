@@ -17,8 +17,6 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use bytes::Bytes;
-use corelog_log_core::canary::{Canary, plant};
-use corelog_log_core::segments::log_file_name;
 use corelog_protocol::record::{BatchBuilder, EndMarker, ProducerStamp, split_batches};
 use corelog_protocol::{
     Compression, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp,
@@ -27,6 +25,8 @@ use corelog_protocol::{
 use corelog_runtime::sim::{Fault, Operation};
 use corelog_runtime::{SimulatedDisk, Simulator};
 
+use crate::canary::{Canary, plant};
+use crate::segments::log_file_name;
 use crate::testing::rig::{EPOCH, Rig, small_options, start_replicated, storage};
 use crate::{LogConfig, PartitionLog, RepairError, Scrub};
 

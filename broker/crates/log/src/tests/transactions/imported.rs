@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use corelog_log_core::transactions::Checkpointed;
 use corelog_protocol::record::patch_base_offset;
 use corelog_protocol::{LeaderEpoch, Offset, ShardId};
 use corelog_runtime::{BufferPool, Simulator, Storage};
@@ -13,6 +12,7 @@ use super::history::{ABORT, COMMIT, History, Kind, Sent, check_reads};
 use super::txn_indexes::{bytes_of, list};
 use crate::checkpoint::format::Checkpoint;
 use crate::testing::rig::{MEMORY, Rig, known, partition, small_options, start, storage, synced};
+use crate::transactions::Checkpointed;
 use crate::{LogConfig, LogError, ShardFile, ShardLog, recover};
 
 /// The bytes of the next segment.

@@ -15,20 +15,20 @@ mod txn_indexes;
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use corelog_log_core::canary::{Canary, plant};
-use corelog_log_core::transactions::EXTENSION;
 use corelog_protocol::{Durability, Offset};
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{SimulatedDisk, Simulator, Storage, sleep};
 use futures_util::FutureExt;
 use futures_util::future::select_all;
+use history::{ABORT, COMMIT, History, Kind, Sent, check_reads, read_committed};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
+use crate::canary::{Canary, plant};
 use crate::testing::rig::{EPOCH, Rig, small_options, start, storage};
+use crate::transactions::EXTENSION;
 use crate::{CompactionConfig, LogConfig, PartitionLog, ShardLog};
-use history::{ABORT, COMMIT, History, Kind, Sent, check_reads, read_committed};
 
 const SEEDS: u64 = 200;
 

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_log_core::transactions::{Aborted, ENTRY_BYTES, EXTENSION};
 use corelog_protocol::{Offset, ProducerId};
 use corelog_runtime::sim::{Fault, Operation};
 use corelog_runtime::{SimulatedDisk, Simulator, Storage, sleep};
@@ -14,6 +13,7 @@ use super::append_all;
 use super::history::Kind::{Plain, Transactional};
 use super::history::{ABORT, COMMIT, History, check_reads, read_committed};
 use crate::testing::rig::{Rig, small_options, start, storage, synced};
+use crate::transactions::{Aborted, ENTRY_BYTES, EXTENSION};
 use crate::{LogConfig, LogOptions, ReadError};
 
 pub(super) fn list(base: i64) -> PathBuf {

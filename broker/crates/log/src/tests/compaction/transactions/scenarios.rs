@@ -2,9 +2,8 @@
 
 use std::path::PathBuf;
 
-use corelog_log_core::partition::first_dirty;
-
 use super::*;
+use crate::partition::first_dirty;
 use crate::testing::rig::start;
 
 const ONE: ProducerId = ProducerId::new(1);
