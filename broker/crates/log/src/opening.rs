@@ -321,8 +321,8 @@ impl ShardLog {
             self.resources(),
             self.segments(),
             self.logs(),
-            self.readers().for_log(),
-            (id, dir),
+            id,
+            dir,
             opened,
             first_dirty,
         )

@@ -25,7 +25,6 @@ use crate::canary::{Canary, is_planted};
 use crate::compaction::Compaction;
 use crate::journal::{CacheRing, GroupCommitter, JournalFiles, ProgressFile};
 use crate::options::RING_GROWTH;
-use crate::partition::disk_read::SegmentReaders;
 use crate::partition::{OpenLogs, PartitionLog, directory, write_out_large_tails};
 use crate::paths::DATA_FOLDER;
 use crate::resources::{
@@ -58,7 +57,6 @@ struct Parts {
     commit: Rc<GroupCommitter>,
     journal: Rc<JournalFiles>,
     progress: Rc<ProgressFile>,
-    readers: SegmentReaders,
     logs: Rc<OpenLogs>,
     segments: Rc<Segments>,
     resources: Rc<Resources>,
@@ -114,7 +112,6 @@ impl ShardLog {
         let resources = Resources::new(storage, &pool, options, shard, generation);
         let journal = Rc::new(JournalFiles::open(&resources).await?);
         let segments = Segments::new(&resources);
-        let readers = SegmentReaders::new(&resources);
         let logs = Rc::new(OpenLogs::default());
         resources.disk_space.hold_reserve().await?;
         let progress = Rc::new(ProgressFile::open(&resources.storage, shard, generation).await);
@@ -129,7 +126,6 @@ impl ShardLog {
             commit,
             journal,
             progress,
-            readers,
             logs,
             segments,
             resources,
@@ -544,10 +540,6 @@ impl ShardLog {
 
     pub(super) fn segments(&self) -> &Rc<Segments> {
         &self.parts.segments
-    }
-
-    pub(super) fn readers(&self) -> &SegmentReaders {
-        &self.parts.readers
     }
 
     pub(super) fn logs(&self) -> &Rc<OpenLogs> {

@@ -86,7 +86,7 @@ impl PartitionLog {
     /// log then has no memory of the pool that the cache cannot evict.
     #[doc(hidden)]
     pub fn release_memory(&self) {
-        self.forget_read_aheads();
+        self.read_aheads.clear();
         self.cache_idle_tail();
     }
 

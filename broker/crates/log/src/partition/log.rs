@@ -11,15 +11,16 @@ use corelog_runtime::{
 };
 use corelog_types::TopicPartition;
 
+use super::OpenLogs;
 use super::append_timer::TimedAppend;
 use super::catch_up::CatchUpStart;
 use super::compaction_state::CompactionState;
 use super::completeness::Completeness;
 use super::consumer_positions::{ConsumerPositions, NO_CONSUMER};
 use super::corruption::Corruption;
+use super::disk_read::ReadAheads;
 use super::read_sizes::ReadSizes;
 use super::state::{LoadedLog, LogSnapshot, LogState};
-use super::{OpenLogs, SegmentReader};
 use crate::producers::Producers;
 use crate::resources::{HOT_LOG_BYTES, Resources};
 use crate::segments::{Segment, Segments};
@@ -76,8 +77,7 @@ pub struct PartitionLog {
     pub writing: Semaphore,
     /// Wakes a write-out that waits for a bypass write in flight.
     pub(super) bypasses: Notify,
-    #[doc(hidden)]
-    pub segment_reader: Box<dyn SegmentReader>,
+    pub(crate) read_aheads: ReadAheads,
     pub(super) catch_up: Cell<Option<CatchUpStart>>,
     /// Held while the segment list is changed, except by appends.
     #[doc(hidden)]
@@ -103,8 +103,8 @@ impl PartitionLog {
         resources: &Rc<Resources>,
         shard_segments: &Rc<Segments>,
         open_logs: &Rc<OpenLogs>,
-        segment_reader: Box<dyn SegmentReader>,
-        (id, dir): (TopicPartition, PathBuf),
+        id: TopicPartition,
+        dir: PathBuf,
         opened: LoadedLog,
         first_dirty: Offset,
     ) -> Rc<PartitionLog> {
@@ -127,7 +127,7 @@ impl PartitionLog {
             flush_deadline: Cell::new(None),
             writing: Semaphore::new(1),
             bypasses: Notify::new(),
-            segment_reader,
+            read_aheads: ReadAheads::default(),
             read_sizes: ReadSizes::default(),
             catch_up: Cell::new(None),
             is_catching_up: Cell::new(false),
@@ -398,11 +398,6 @@ impl PartitionLog {
     pub fn dirty_bytes(&self) -> u64 {
         let state = self.state();
         state.tail().dirty_bytes(state.tail().end())
-    }
-
-    #[doc(hidden)]
-    pub fn forget_read_aheads(&self) {
-        self.segment_reader.forget_read_aheads();
     }
 
     /// Bytes of this log's tail and cache.

@@ -12,7 +12,7 @@ use corelog_runtime::yield_now;
 
 use super::{ReadLimits, check_in_range};
 use crate::ReadError;
-use crate::partition::{PartitionLog, ReadPurpose};
+use crate::partition::{DiskRead, PartitionLog, ReadPurpose};
 
 #[doc(hidden)]
 impl PartitionLog {
@@ -72,9 +72,7 @@ impl PartitionLog {
                 return Ok(());
             }
         }
-        let place = self
-            .segment_reader
-            .place_in_file(self, offset, ReadPurpose::Consumer);
+        let place = DiskRead::new(self, ReadPurpose::Consumer).place_of(offset);
         let (segment, position, _) = place.await?;
         let in_file = position + bytes.start as u64..position + bytes.end as u64;
         if let Some(slices) = segment.ranges().verified_slices(in_file) {

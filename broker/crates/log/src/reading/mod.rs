@@ -1,5 +1,4 @@
-//! The read path: from the in-memory tail if it holds the offset, otherwise by the log's
-//! `SegmentReader`.
+//! The read path: from the in-memory tail if it holds the offset, otherwise by a `DiskRead`.
 //!
 //! Sequential reads trigger read-ahead. A read continues across segment, chunk and buffer
 //! boundaries, so its result does not depend on them.
@@ -28,7 +27,7 @@ use corelog_protocol::Offset;
 use corelog_runtime::{BLOCK, BufferSlice, Instant, ReadBuffer, now};
 
 use super::ReadError;
-use super::partition::{Bounds, PartitionLog, ReadPurpose, SegmentRead, check_in_range};
+use super::partition::{Bounds, DiskRead, PartitionLog, ReadPurpose, SegmentRead, check_in_range};
 use super::resources::{FetchPermit, ReadSize};
 pub use from_tail::ReadCursor;
 use from_tail::read_tail;
@@ -366,10 +365,7 @@ impl PartitionLog {
             if read.bytes >= portion.min_bytes.max(1) && began.elapsed() >= MAX_FILL_TIME {
                 break;
             }
-            let found = self
-                .segment_reader
-                .read(self, &bounds, window, purpose)
-                .await;
+            let found = DiskRead::new(self, purpose).batches(&bounds, window).await;
             let (pieces, valid) = match found {
                 Ok(SegmentRead::Batches(pieces, valid)) => (pieces, valid),
                 Ok(SegmentRead::Gap(next_offset)) => {

@@ -19,6 +19,7 @@ mod lifecycle;
 mod memory;
 mod producer_count;
 mod progress;
+mod read_ahead_budget;
 pub(crate) mod stats;
 mod write_out_queue;
 mod write_pace;
@@ -55,6 +56,7 @@ pub use memory::JOURNAL_BYTES;
 pub(crate) use memory::Memory;
 pub(crate) use producer_count::ProducerCount;
 use progress::AppendProgress;
+pub(crate) use read_ahead_budget::{ReadAheadBudget, ReadAheadShare};
 pub use stats::LogStats;
 pub(crate) use write_out_queue::WriteOutQueue;
 pub(crate) use write_pace::MAX_WRITE_BYTES;
@@ -69,6 +71,7 @@ pub struct Resources {
     pub disk_space: Rc<DiskSpace>,
     pub memory: Memory,
     pub fetch_memory: FetchMemory,
+    pub(crate) read_ahead_budget: Rc<ReadAheadBudget>,
     pub lifecycle: Rc<Lifecycle>,
     pub commit_queue: Rc<CommitQueue>,
     pub(crate) write_outs: Rc<WriteOutQueue>,
@@ -104,9 +107,11 @@ impl Resources {
         let lifecycle = Rc::new(Lifecycle::new(shard));
         let tasks = TaskTracker::default();
         let write_outs = Rc::new(WriteOutQueue::default());
+        let memory = Memory::new(pool, &lifecycle, &write_outs);
         Rc::new(Resources {
             disk_space: Rc::new(DiskSpace::new(&storage, shard, &lifecycle, &tasks)),
-            memory: Memory::new(pool, &lifecycle, &write_outs),
+            read_ahead_budget: ReadAheadBudget::new(memory.reads.budget()),
+            memory,
             fetch_memory: FetchMemory::new(options.lent_bytes),
             commit_queue: Rc::new(CommitQueue::new(
                 &lifecycle,

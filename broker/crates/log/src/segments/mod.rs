@@ -9,6 +9,7 @@ pub mod checksums;
 mod evictions;
 mod first_crc;
 mod index;
+mod known_places;
 mod loaded_indexes;
 mod open_files;
 mod ranges;
@@ -23,6 +24,8 @@ pub use batch_scan::{ScanResult, ScanStart, Source, find_batch, walk, walk_with}
 pub use checksums::Checksums;
 pub use first_crc::FirstCrc;
 pub use index::{OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES};
+pub use known_places::BatchPlace;
+use known_places::KnownPlaces;
 pub use loaded_indexes::IndexCache;
 pub use open_files::{FileGuard, OpenFiles};
 pub(crate) use ranges::Consumed;
@@ -38,6 +41,7 @@ use super::resources::Resources;
 pub struct Segments {
     pub open_files: Rc<OpenFiles>,
     pub indexes: IndexCache,
+    pub(crate) known_places: KnownPlaces,
     pub removal: Rc<SegmentDeleter>,
 }
 
@@ -52,6 +56,7 @@ impl Segments {
         Rc::new(Segments {
             open_files,
             indexes: IndexCache::new(&resources.storage, options.index_bytes),
+            known_places: KnownPlaces::default(),
             removal: Rc::new(SegmentDeleter::new(resources)),
         })
     }

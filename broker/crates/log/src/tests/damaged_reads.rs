@@ -42,7 +42,7 @@ fn with_log(look: impl AsyncFnOnce(&PartitionLog, &SimulatedDisk, &[u8])) {
 
 /// Returns the bytes readable from `from`, and whether the read ended with a corruption error.
 async fn read_from(log: &PartitionLog, from: i64) -> (Vec<u8>, bool) {
-    log.forget_read_aheads();
+    log.read_aheads.clear();
     let (mut bytes, mut at) = (Vec::new(), Offset::new(from));
     while at < log.log_end_offset() {
         match log.read(at, log.log_end_offset(), 1000).await {
@@ -116,7 +116,7 @@ fn a_damaged_index_costs_no_record_and_is_no_damage_of_the_log() {
                 segment.evict_index();
                 for from in (0..end).step_by(2) {
                     let index = from / RECORDS;
-                    log.forget_read_aheads();
+                    log.read_aheads.clear();
                     let read = log.read(Offset::new(from), log.log_end_offset(), 1).await;
                     let expected = &written[size * index as usize..][..size];
                     assert!(
@@ -139,7 +139,7 @@ fn a_damaged_index_costs_no_record_and_is_no_damage_of_the_log() {
 #[test]
 fn a_read_does_not_step_over_segments_that_are_deleted_meanwhile() {
     with_log(async |log, _, written| {
-        log.forget_read_aheads();
+        log.read_aheads.clear();
         let [second, third] = [1, 2].map(|it| log.segments()[it].base_offset);
         let mut read = std::pin::pin!(log.read(Offset::ZERO, log.log_end_offset(), 1 << 20));
         assert!(futures_util::poll!(&mut read).is_pending());

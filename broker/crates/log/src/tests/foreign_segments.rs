@@ -60,7 +60,7 @@ async fn rejected(log: &PartitionLog) -> Vec<i64> {
     let (mut rejected, end) = (Vec::new(), log.log_end_offset());
     for from in 0..end.get() {
         log.leave_cache();
-        log.forget_read_aheads();
+        log.read_aheads.clear();
         match log.read(Offset::new(from), end, 1).await {
             Ok(read) => assert!(!read.is_empty(), "at {from}"),
             Err(ReadError::Corrupt { reason, .. }) if reason.contains("another log") => {

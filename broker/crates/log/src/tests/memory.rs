@@ -214,7 +214,7 @@ fn a_direct_read_is_charged_for_as_long_as_its_bytes_live() {
             drop(another);
         };
         in_time("a read", wanted).await;
-        log.forget_read_aheads();
+        log.read_aheads.clear();
         drop(in_time("all memory", all).await);
         assert_eq!(pool.in_use(), idle);
     });

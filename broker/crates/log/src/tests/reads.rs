@@ -143,7 +143,7 @@ fn a_reader_goes_on_where_there_is_no_memory_to_read_ahead() {
         }
         sleep(std::time::Duration::from_secs(1)).await;
         for spare in [16 << 10, 80 << 10, 1 << 20] {
-            log.forget_read_aheads();
+            log.read_aheads.clear();
             let free = pool.budget() - pool.in_use();
             let _held = pool.charge(free - spare).unwrap();
             let mut at = 0;

@@ -68,7 +68,7 @@ impl PartitionLog {
         };
         self.skip_to_offset(offset, begin).await?;
         self.resources.producers.add(self.state().producers().len());
-        self.forget_read_aheads();
+        self.read_aheads.clear();
         if self.state().is_deleted() {
             return Err(RearrangeError::Deleted);
         }

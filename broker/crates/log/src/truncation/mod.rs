@@ -135,7 +135,7 @@ impl PartitionLog {
         resources
             .producers
             .add_transactions(self.open_transactions());
-        self.forget_read_aheads();
+        self.read_aheads.clear();
         drop((lists, writing, no_checkpoint));
         self.notify_changed();
         resources.checkpoints.force().await?;

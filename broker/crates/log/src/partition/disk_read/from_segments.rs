@@ -7,16 +7,14 @@ use corelog_protocol::Offset;
 use corelog_protocol::record::{BATCH_HEADER_BYTES, CRC_COVERS_FROM};
 use corelog_runtime::{BLOCK, yield_now};
 
-use super::DiskRead;
 use super::buffer_chain::BufferChain;
 use super::read_ahead::{Demand, LogEnd, ReadAhead};
 use super::search::BatchPosition;
 use super::span::SegmentSpan;
+use super::{Bounds, DiskRead, ReadPurpose, SegmentRead, ValidBatches};
 use crate::ReadError;
-use crate::partition::{
-    BatchPlace, BatchPrefix, Bounds, LogState, PEEK_BYTES, ReadPurpose, SegmentRead, ValidBatches,
-    check_in_range,
-};
+use crate::partition::{BatchPrefix, LogState, PEEK_BYTES, check_in_range};
+use crate::segments::BatchPlace;
 
 impl DiskRead<'_> {
     pub(crate) async fn read_segment(
@@ -76,7 +74,7 @@ impl DiskRead<'_> {
         }
         let checked = self.log.state().check_gap_before_segment(bounds.from, base);
         checked.map_err(|reason| span.corrupt(0, &reason))?;
-        let mut ahead = match self.read_aheads.take(bounds.from, &span.segment) {
+        let mut ahead = match self.log.read_aheads.take(bounds.from, &span.segment) {
             Some(ahead) => ahead,
             None => match self.find_batch(span, bounds.from).await? {
                 Some(at) => ReadAhead::begin(bounds.from, &span.segment, at.position, at.follows),
@@ -90,7 +88,9 @@ impl DiskRead<'_> {
             return Ok(SegmentRead::Gap(offset));
         }
         if !bounds.is_first && ahead.next_batch_bytes > bounds.max_bytes {
-            self.read_aheads.put(ahead, self.budget);
+            self.log
+                .read_aheads
+                .put(ahead, &resources.read_ahead_budget);
             return Ok(SegmentRead::Nothing);
         }
         let demand = |taken: usize| Demand {
@@ -336,13 +336,13 @@ impl DiskRead<'_> {
                 return;
             }
         }
-        let budget = self.budget;
+        let budget = &self.log.resources.read_ahead_budget;
         if budget.take_expiry_due()
             && let Some(logs) = self.log.open_logs.upgrade()
         {
             logs.all()
                 .iter()
-                .for_each(|log| log.segment_reader.drop_expired_read_aheads());
+                .for_each(|log| log.read_aheads.drop_expired());
         }
         let next_segment = self
             .log
@@ -354,8 +354,8 @@ impl DiskRead<'_> {
         };
         ahead.advance(offset, taken);
         ahead.next_batch_bytes = ahead.here.prefix_at(0).map_or(0, |next| next.size);
-        ahead.refill(&self.log.resources, span, demand, log_end, budget);
-        self.read_aheads.put(ahead, budget);
+        ahead.refill(&self.log.resources, span, demand, log_end);
+        self.log.read_aheads.put(ahead, budget);
     }
 
     /// Where the tail's batches begin in the span, or else its end.

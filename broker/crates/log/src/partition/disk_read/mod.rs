@@ -1,112 +1,113 @@
 //! Reads a log's segment files with direct I/O, through the shard's cache: the search, read-ahead
-//! and validation of batches.
-//!
-//! A log serves what its in-memory tail holds by itself, and calls this module for the rest, through
-//! [`SegmentReader`].
+//! and validation of batches. A log serves what its in-memory tail holds without this module.
 
 mod base_offsets;
 mod buffer_chain;
 mod from_segments;
-mod known_places;
 mod loading;
 mod read_ahead;
-mod read_ahead_budget;
 mod search;
 mod span;
 
-use std::rc::Rc;
-
 use corelog_protocol::Offset;
+use corelog_runtime::{Instant, ReadBuffer};
 use futures_util::future::LocalBoxFuture;
-use known_places::KnownPlaces;
-use read_ahead::ReadAheads;
-use read_ahead_budget::ReadAheadBudget;
 
+use super::PartitionLog;
 use crate::ReadError;
-use crate::partition::{BatchPlace, Bounds, PartitionLog, ReadPurpose, SegmentRead, SegmentReader};
-use crate::resources::Resources;
+use crate::segments::BatchPlace;
+pub(super) use read_ahead::ReadAheads;
 
-/// Makes the segment readers of a shard's logs, which share one budget for read-ahead.
-pub struct SegmentReaders {
-    places: Rc<KnownPlaces>,
-    budget: Rc<ReadAheadBudget>,
-}
-
-impl SegmentReaders {
-    pub fn new(resources: &Resources) -> Self {
-        Self {
-            places: Rc::default(),
-            budget: ReadAheadBudget::new(resources.memory.reads.budget()),
-        }
-    }
-
-    /// The reader for one more log.
-    pub fn for_log(&self) -> Box<dyn SegmentReader> {
-        Box::new(DiskReader {
-            places: Rc::clone(&self.places),
-            read_aheads: ReadAheads::default(),
-            budget: Rc::clone(&self.budget),
-        })
-    }
-}
-
-struct DiskReader {
-    places: Rc<KnownPlaces>,
-    read_aheads: ReadAheads,
-    budget: Rc<ReadAheadBudget>,
-}
-
-/// What one call of a [`DiskReader`] works with.
-struct DiskRead<'a> {
+/// One read of a log's segment files. Its futures are boxed, so that they do not enlarge a read of
+/// the tail.
+pub struct DiskRead<'a> {
     log: &'a PartitionLog,
     purpose: ReadPurpose,
-    read_aheads: &'a ReadAheads,
-    budget: &'a Rc<ReadAheadBudget>,
 }
 
-impl DiskReader {
-    fn begin<'a>(&'a self, log: &'a PartitionLog, purpose: ReadPurpose) -> DiskRead<'a> {
-        DiskRead {
-            log,
-            purpose,
-            read_aheads: &self.read_aheads,
-            budget: &self.budget,
-        }
+impl<'a> DiskRead<'a> {
+    pub fn new(log: &'a PartitionLog, purpose: ReadPurpose) -> Self {
+        Self { log, purpose }
     }
-}
 
-impl SegmentReader for DiskReader {
-    fn read<'a>(
-        &'a self,
-        log: &'a PartitionLog,
+    /// The whole batches of one direct read of at most `window` bytes, or of what is cached.
+    pub fn batches(
+        self,
         bounds: &'a Bounds,
         window: usize,
-        purpose: ReadPurpose,
     ) -> LocalBoxFuture<'a, Result<SegmentRead, ReadError>> {
-        Box::pin(async move { self.begin(log, purpose).read_segment(bounds, window).await })
+        Box::pin(async move { self.read_segment(bounds, window).await })
     }
 
-    fn place_in_file<'a>(
-        &'a self,
-        log: &'a PartitionLog,
-        offset: Offset,
-        purpose: ReadPurpose,
-    ) -> LocalBoxFuture<'a, Result<BatchPlace, ReadError>> {
+    /// Finds the batch on disk that holds `offset`, or the first one after it.
+    pub fn place_of(self, offset: Offset) -> LocalBoxFuture<'a, Result<BatchPlace, ReadError>> {
         Box::pin(async move {
-            let read = self.begin(log, purpose);
-            let search = read.place_in_file(offset);
-            match purpose == ReadPurpose::Consumer {
-                true => self.places.get_or_search(log, offset, search).await,
-                false => search.await,
+            if self.purpose != ReadPurpose::Consumer {
+                return self.place_in_file(offset).await;
             }
+            let places = &self.log.shard_segments.known_places;
+            let truncations = self.log.state().truncations();
+            if let Some(place) = places.get(self.log.state().segments(), offset, truncations) {
+                return Ok(place);
+            }
+            let place = self.place_in_file(offset).await?;
+            places.insert(offset, truncations, &place);
+            Ok(place)
         })
     }
+}
 
-    fn forget_read_aheads(&self) {
-        self.read_aheads.clear();
-    }
+/// What is left to be read.
+pub struct Bounds {
+    pub from: Offset,
+    pub until: Offset,
+    pub max_bytes: usize,
+    /// The most memory that the whole result may pin, unless it is a single batch.
+    pub max_held: usize,
+    /// Nothing was read yet, and the next batch may exceed `max_bytes`.
+    pub is_first: bool,
+    /// The reader holds no memory, of this partition or another.
+    pub may_wait: bool,
+    pub memory_deadline: Option<Instant>,
+}
 
-    fn drop_expired_read_aheads(&self) {
-        self.read_aheads.drop_expired();
+/// Whom a read of segments serves, which decides how it uses the cache and what it checks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ReadPurpose {
+    /// What it reads stays cached, and a cached batch's CRC is checked once.
+    Consumer,
+    /// Replication, an upload or a search. It shares the cache, but leaves nothing there. It checks
+    /// every CRC, so that no fault of the memory reaches another copy.
+    Broker,
+    /// It reads the disk, whatever is cached. Beside a gap, it compares a base offset only with those
+    /// of the adjacent batches, and not with the segment's checksums.
+    Repair,
+}
+
+/// The result of reading one segment.
+pub enum SegmentRead {
+    /// Whole batches.
+    Batches(Vec<ReadBuffer>, ValidBatches),
+    /// The offset is in a gap. Continue at the given offset.
+    Gap(Offset),
+    /// Nothing can be returned within the read's limits.
+    Nothing,
+}
+
+/// The whole batches at the start of what was read.
+pub struct ValidBatches {
+    pub bytes: usize,
+    /// The part of `bytes` that an earlier read has brought from the disk and checked.
+    pub cached_bytes: usize,
+    pub next_offset: Offset,
+    pub has_empty_batch: bool,
+}
+
+impl PartitionLog {
+    /// See [`DiskRead::place_of`]. It reads the disk, whatever is cached.
+    pub(crate) async fn place_in_file(&self, offset: Offset) -> Result<BatchPlace, ReadError> {
+        DiskRead::new(self, ReadPurpose::Repair)
+            .place_of(offset)
+            .await
     }
 }

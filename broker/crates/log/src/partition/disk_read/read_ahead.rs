@@ -13,11 +13,10 @@ use corelog_runtime::BLOCK;
 
 use super::buffer_chain::BufferChain;
 use super::loading::{Part, Urgency};
-use super::read_ahead_budget::{ReadAheadBudget, ReadAheadShare};
 use super::span::SegmentSpan;
 use crate::ReadError;
 use crate::partition::{Bounds, CATCH_UP_FACTOR, read_ahead_step};
-use crate::resources::Resources;
+use crate::resources::{ReadAheadBudget, ReadAheadShare, Resources};
 use crate::segments::{RangeClaim, Segment, SegmentRange};
 
 /// The number of reader positions tracked per partition.
@@ -203,7 +202,6 @@ impl ReadAhead {
         span: &SegmentSpan,
         demand: Demand,
         log_end: LogEnd,
-        budget: &ReadAheadBudget,
     ) {
         let Demand { bytes, window, end } = demand;
         // The read ends before a batch that does not fit.
@@ -212,6 +210,7 @@ impl ReadAhead {
         } else {
             bytes
         };
+        let budget = &resources.read_ahead_budget;
         let is_limited = resources.disk.has_commits();
         let left = end.saturating_sub(self.position);
         let is_throttled = self.may_be_throttled(log_end, left) && is_limited;

@@ -239,7 +239,7 @@ fn a_short_missing_or_unreadable_file_is_repaired() {
             (is_bad && operation == Operation::Read && file == path(2, 0)).then_some(Fault::Device)
         });
         let log = replicas.log(2);
-        log.forget_read_aheads();
+        log.read_aheads.clear();
         let read = log.read(Offset::ZERO, log.log_end_offset(), 1).await;
         assert!(read.is_err() && log.is_corrupt());
         assert!(replicas.repair(2, &[0]).await.unwrap());

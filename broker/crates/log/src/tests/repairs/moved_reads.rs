@@ -13,7 +13,7 @@ const KEPT: [i64; 7] = [0, 2, 5, 8, 10, 12, 13];
 
 /// The base offsets that a consumer gets, and whether it then meets corruption.
 async fn consume(log: &PartitionLog, from: i64, max_bytes: usize) -> (Vec<i64>, bool) {
-    log.forget_read_aheads();
+    log.read_aheads.clear();
     let (mut offsets, mut at) = (Vec::new(), Offset::new(from));
     while at < log.log_end_offset() {
         let read = match log.read(at, log.log_end_offset(), max_bytes).await {
