@@ -199,8 +199,9 @@ impl ShardLog {
         resources.disk_space.reserve_for_logs(self.logs().len());
         resources
             .producers
-            .add_transactions(log.open_transactions());
-        log.record_new_producers(log.known_producers());
+            .add_transactions(log.state().open_transactions());
+        let producers = log.state().producers().len();
+        log.record_new_producers(producers);
         corrupt.report(self, &log).await?;
         if is_new && log.log_end_offset() > Offset::ZERO {
             // Recovery can replay appends to an adopted log only if a checkpoint covers that log.

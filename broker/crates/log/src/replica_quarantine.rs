@@ -84,7 +84,7 @@ impl ShardLog {
         }
         if let Some(log) = self.logs().detach(id) {
             let resources = self.resources();
-            if log.dirty_bytes() > 0 {
+            if log.state().dirty_bytes() > 0 {
                 let (from, end) = (log.state().checkpointed().next_offset, log.log_end_offset());
                 tracing::error!(
                     partition = dir,

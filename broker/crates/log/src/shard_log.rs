@@ -569,8 +569,11 @@ impl ShardLog {
             tail_memory_bytes: memory.tails.in_share() as u64,
             read_memory_bytes: memory.reads.in_share() as u64,
             compaction_memory_bytes: memory.compaction.in_share() as u64,
-            dirty_tail_bytes: logs.iter().map(|log| log.dirty_bytes()).sum(),
-            producers: logs.iter().map(|log| log.known_producers() as u64).sum(),
+            dirty_tail_bytes: logs.iter().map(|log| log.state().dirty_bytes()).sum(),
+            producers: logs
+                .iter()
+                .map(|log| log.state().producers().len() as u64)
+                .sum(),
             producers_forgotten: resources.producers.forgotten(),
             compaction_map_fill_percent: compaction.map_fill_percent(),
             compaction_dirtiest_percent: compaction.dirtiest_percent(),

@@ -291,7 +291,7 @@ impl BackupWriter {
         log: &PartitionLog,
         stored: Option<&BackupManifest>,
     ) -> Result<BackupManifest, Failure> {
-        while log.is_dropping_tombstones() {
+        while log.compaction.is_dropping_tombstones() {
             sleep(self.shard.interval()).await;
         }
         let (shard, image) = (Rc::clone(&self.shard), self.shard.image());

@@ -186,7 +186,7 @@ impl Checkpointer {
             self.update_reserve_needs(bytes);
         }
         for (log, log_snapshot) in finalized {
-            log.checkpoint_written(log_snapshot);
+            log.state_mut().checkpoint_written(log_snapshot);
             log.retire_below_log_start();
         }
         drop(pace);

@@ -40,7 +40,7 @@ impl Checkpointer {
         let (scope, pace) = (Scope::Everything, CheckpointPace::unpaced(&self.resources));
         let written = self.write_out_all(logs.to_vec(), scope, &pace).await?;
         for (log, snapshot) in self.make_durable(written, covered, scope, &pace).await? {
-            log.checkpoint_written(snapshot);
+            log.state_mut().checkpoint_written(snapshot);
             let state = log.state();
             let is_complete = !state.needs_checkpoint()
                 && !state.is_queued()

@@ -1,5 +1,6 @@
 //! Schedules the leader's reads and the follower's writes of a replica that catches up.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use corelog_log_scheduler::IoClass;
@@ -15,9 +16,13 @@ pub const CATCH_UP_FACTOR: u8 = 2;
 /// A follower's speed is measured over at most this long.
 const SPAN: Duration = Duration::from_secs(5);
 
+/// Compares the speed of a follower with that of its log.
+#[derive(Default)]
+pub(super) struct CatchUp(Cell<Option<CatchUpStart>>);
+
 /// Where a follower and the log end were at one time.
 #[derive(Clone, Copy)]
-pub(super) struct CatchUpStart {
+struct CatchUpStart {
     at: Instant,
     follower: Offset,
     log_end: Offset,
@@ -34,7 +39,7 @@ impl PartitionLog {
     /// gains too little on the log end does not wait.
     #[doc(hidden)]
     pub async fn admit_catch_up(&self, from: Offset, bytes: u64) {
-        let is_too_slow = self.gains_too_little(from, self.log_end_offset());
+        let is_too_slow = self.catch_up.gains_too_little(from, self.log_end_offset());
         let disk = &self.resources.disk;
         disk.admit(IoClass::Replication, bytes, 0.0, || is_too_slow)
             .await;
@@ -44,7 +49,7 @@ impl PartitionLog {
     /// does not wait if it gains too little on its leader's `high_watermark`.
     #[doc(hidden)]
     pub async fn admit_catch_up_write(&self, from: Offset, high_watermark: Offset, bytes: u64) {
-        if !self.gains_too_little(from, high_watermark) {
+        if !self.catch_up.gains_too_little(from, high_watermark) {
             let disk = &self.resources.disk;
             disk.admit(IoClass::Replication, bytes, 0.0, || !disk.has_producers())
                 .await;
@@ -67,21 +72,23 @@ impl PartitionLog {
     /// Whether a follower that has been sent all before `end` gains too little on the log end.
     #[doc(hidden)]
     pub fn outgrows_copy(&self, end: Offset) -> bool {
-        let start = self.catch_up.get().filter(|it| it.follower < end);
+        let start = self.catch_up.0.get().filter(|it| it.follower < end);
         start.is_some_and(|it| it.is_too_slow(end, self.log_end_offset()))
     }
+}
 
+impl CatchUp {
     /// Whether a copy that is at `from` might never reach `log_end` if it were paced.
     fn gains_too_little(&self, from: Offset, log_end: Offset) -> bool {
         let at = now();
-        let start = self.catch_up.get();
+        let start = self.0.get();
         let start = start.filter(|it| it.follower <= from && at - it.at < SPAN);
         let start = start.unwrap_or(CatchUpStart {
             at,
             follower: from,
             log_end,
         });
-        self.catch_up.set(Some(start));
+        self.0.set(Some(start));
         start.is_too_slow(from, log_end)
     }
 }

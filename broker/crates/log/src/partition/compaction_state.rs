@@ -62,4 +62,16 @@ impl CompactionState {
     pub async fn ended(&self) {
         drop(self.begin().await);
     }
+
+    /// Sets whether the next compactions keep expired tombstones and markers.
+    pub fn keep_tombstones(&self, keeps: bool) {
+        self.keeps_tombstones.set(keeps);
+    }
+
+    /// Whether a compaction is still replacing the segments below
+    /// `PartitionLog::dropped_tombstones_end`. A copy that began now could get a record from an
+    /// old segment, and miss its tombstone in a new one.
+    pub fn is_dropping_tombstones(&self) -> bool {
+        self.is_dropping_tombstones.get()
+    }
 }

@@ -49,6 +49,35 @@ impl Completeness {
         let firsts = sets.filter_map(|it| it.borrow().first_within(offsets.clone()));
         firsts.map(|it| it.start).min()
     }
+
+    /// Where a read of `from..until` must end.
+    #[inline]
+    pub(crate) fn end_before_withheld(&self, from: Offset, until: Offset) -> Offset {
+        let withheld = self.withheld.borrow();
+        match withheld.is_empty() {
+            true => until,
+            false => (withheld.first_within(from..until)).map_or(until, |it| it.start),
+        }
+    }
+
+    /// What followers get in place of the log start offset `start`. A suspect one must not delete
+    /// their records.
+    #[inline]
+    pub fn start_to_replicate(&self, start: Offset) -> Offset {
+        match self.suspect_start.get() == Some(start) {
+            true => Offset::ZERO,
+            false => start,
+        }
+    }
+
+    /// Lowers a log start offset that retention has chosen, if lost offsets lie just below it. Their
+    /// age is unknown here, so they expire with the segment after them.
+    pub fn start_keeping_lost_offsets(&self, start: Offset) -> Offset {
+        let lost = self.lost.borrow();
+        let last = lost.iter().find(|it| it.start < start && start <= it.end);
+        let start = last.map_or(start, |it| it.start);
+        self.end_before_withheld(Offset::ZERO, start)
+    }
 }
 
 /// How a log came to be, which tells whether `Completeness::lost` names all that it lacks.
@@ -72,16 +101,6 @@ impl PartitionLog {
         self.completeness.was_compacted.get() || self.state().config().compaction.is_some()
     }
 
-    /// Where a read of `from..until` must end.
-    #[inline]
-    pub(crate) fn end_before_withheld(&self, from: Offset, until: Offset) -> Offset {
-        let withheld = self.completeness.withheld.borrow();
-        match withheld.is_empty() {
-            true => until,
-            false => (withheld.first_within(from..until)).map_or(until, |it| it.start),
-        }
-    }
-
     /// Clients retry after this error.
     #[cold]
     pub(crate) fn withheld_at(&self, offset: Offset) -> ReadError {
@@ -103,24 +122,5 @@ impl PartitionLog {
                 && !self.resources.disk_space.is_scarce()
         };
         wanted.filter(|_| may_wait()).unwrap_or(until)
-    }
-
-    /// What followers get in place of the log start offset `start`. A suspect one must not delete
-    /// their records.
-    #[inline]
-    pub fn start_to_replicate(&self, start: Offset) -> Offset {
-        match self.completeness.suspect_start.get() == Some(start) {
-            true => Offset::ZERO,
-            false => start,
-        }
-    }
-
-    /// Lowers a log start offset that retention has chosen, if lost offsets lie just below it. Their
-    /// age is unknown here, so they expire with the segment after them.
-    pub fn start_keeping_lost_offsets(&self, start: Offset) -> Offset {
-        let lost = self.completeness.lost.borrow();
-        let last = lost.iter().find(|it| it.start < start && start <= it.end);
-        let start = last.map_or(start, |it| it.start);
-        self.end_before_withheld(Offset::ZERO, start)
     }
 }

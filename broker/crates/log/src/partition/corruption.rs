@@ -52,6 +52,15 @@ impl Corruption {
         self.clear(base);
         Ok(())
     }
+
+    /// Records that a repair was tried and is not expected to succeed soon.
+    pub fn mark_lasting(&self) {
+        self.is_lasting.set(true);
+    }
+
+    pub fn is_lasting(&self) -> bool {
+        self.is_lasting.get()
+    }
 }
 
 #[doc(hidden)]
@@ -115,15 +124,6 @@ impl PartitionLog {
         let mut findings = self.corruption.segments.borrow_mut();
         findings.retain(|base, _| self.state().segments().contains_key(base));
         findings
-    }
-
-    /// Records that a repair was tried and is not expected to succeed soon.
-    pub fn mark_corruption_lasting(&self) {
-        self.corruption.is_lasting.set(true);
-    }
-
-    pub fn is_corruption_lasting(&self) -> bool {
-        self.corruption.is_lasting.get()
     }
 
     /// Ends the repair task's claim (`ShardLog::claim_corrupt_logs`), unless the log is still

@@ -134,7 +134,7 @@ pub async fn release(log: &PartitionLog) -> impl Sized {
     drop(log.lock_txn_indexes().await);
     let users = log.state().directory_users.clone();
     users.ended().await;
-    log.forbid_reopening();
+    log.state().forbid_reopening();
     let segments: Vec<_> = log.state().segments().values().cloned().collect();
     for segment in segments {
         segment.wait_for_opening().await;
@@ -193,7 +193,7 @@ pub fn remove_partition_dir<'a>(
             match was_open {
                 Some(log)
                     if entry.len > log.resources.options.removal_step_bytes
-                        && log.has_closed(&path) =>
+                        && log.state().has_closed(&path) =>
                 {
                     let removal = &log.shard_segments.removal;
                     let removed = removal.remove_and_empty(&path).await;

@@ -13,7 +13,7 @@ use corelog_types::TopicPartition;
 
 use super::OpenLogs;
 use super::append_timer::TimedAppend;
-use super::catch_up::CatchUpStart;
+use super::catch_up::CatchUp;
 use super::compaction_state::CompactionState;
 use super::completeness::Completeness;
 use super::consumer_positions::{ConsumerPositions, NO_CONSUMER};
@@ -78,7 +78,7 @@ pub struct PartitionLog {
     /// Wakes a write-out that waits for a bypass write in flight.
     pub(super) bypasses: Notify,
     pub(crate) read_aheads: ReadAheads,
-    pub(super) catch_up: Cell<Option<CatchUpStart>>,
+    pub(super) catch_up: CatchUp,
     /// Held while the segment list is changed, except by appends.
     #[doc(hidden)]
     pub segments_lock: Semaphore,
@@ -129,7 +129,7 @@ impl PartitionLog {
             bypasses: Notify::new(),
             read_aheads: ReadAheads::default(),
             read_sizes: ReadSizes::default(),
-            catch_up: Cell::new(None),
+            catch_up: CatchUp::default(),
             is_catching_up: Cell::new(false),
             is_being_added: Cell::new(false),
             timed_append: Cell::default(),
@@ -387,19 +387,6 @@ impl PartitionLog {
         self.bypasses.notify_waiters();
     }
 
-    /// Called when the checkpoint that contains this snapshot is durable.
-    #[doc(hidden)]
-    pub fn checkpoint_written(&self, log_snapshot: LogSnapshot) {
-        self.state_mut().checkpoint_written(log_snapshot);
-    }
-
-    /// Bytes of the tail that its segments do not hold yet.
-    #[doc(hidden)]
-    pub fn dirty_bytes(&self) -> u64 {
-        let state = self.state();
-        state.tail().dirty_bytes(state.tail().end())
-    }
-
     /// Bytes of this log's tail and cache.
     #[doc(hidden)]
     pub fn memory_bytes(&self) -> usize {
@@ -410,20 +397,6 @@ impl PartitionLog {
     #[doc(hidden)]
     pub fn active_segment(&self) -> Rc<Segment> {
         Rc::clone(self.state().active())
-    }
-
-    /// Prevents any of the log's segment files from being opened or created.
-    pub(crate) fn forbid_reopening(&self) {
-        for segment in self.state().segments().values() {
-            segment.forbid_reopening();
-        }
-    }
-
-    /// Whether `path` is one of the log's segments and its file is closed.
-    pub(crate) fn has_closed(&self, path: &Path) -> bool {
-        let state = self.state();
-        let mut segments = state.segments().values();
-        segments.any(|segment| segment.path() == path && !segment.is_open())
     }
 
     #[doc(hidden)]

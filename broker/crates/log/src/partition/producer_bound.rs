@@ -17,7 +17,7 @@ impl OpenLogs {
         for log in &logs {
             last_active.extend(log.state().producers().last_active());
         }
-        let known = logs.iter().map(|log| log.known_producers()).sum();
+        let known = logs.iter().map(|log| log.state().producers().len()).sum();
         let bound = count.bound();
         if known <= bound || last_active.is_empty() {
             count.counted(known, 0);
@@ -30,9 +30,11 @@ impl OpenLogs {
         let mut at_that_time = surplus - before;
         let mut gone = 0;
         for log in &logs {
-            let (went, then) = log.evict_idle_producers(newest, at_that_time);
-            at_that_time -= then;
-            gone += went;
+            let mut state = log.state_mut();
+            let last_active = state.producers().last_active();
+            let then = last_active.filter(|time| *time == newest).count();
+            gone += state.evict_idle_producers(newest, at_that_time);
+            at_that_time = at_that_time.saturating_sub(then);
         }
         count.counted(known - gone, gone);
         tracing::warn!(
@@ -58,27 +60,11 @@ impl PartitionLog {
         }
     }
 
-    /// Producers that this log knows.
-    #[doc(hidden)]
-    pub fn known_producers(&self) -> usize {
-        self.state().producers().len()
-    }
-
     /// Evicts producers that have been idle for longer than `producer.id.expiration.ms`.
     #[doc(hidden)]
     pub fn expire_producers(&self) {
         let since = active_since(self.resources.options.producer_expiration);
-        self.evict_idle_producers(since, 0);
-    }
-
-    /// Evicts producers last active before `before_ms`, and up to `at_that_time` of those last
-    /// active exactly then. Returns the total and the number of the latter.
-    fn evict_idle_producers(&self, before_ms: i64, at_that_time: usize) -> (usize, usize) {
-        let mut state = self.state_mut();
-        let last_active = state.producers().last_active();
-        let then = last_active.filter(|time| *time == before_ms).count();
-        let went = state.evict_idle_producers(before_ms, at_that_time);
-        (went, then.min(at_that_time))
+        self.state_mut().evict_idle_producers(since, 0);
     }
 }
 

@@ -63,20 +63,6 @@ impl PartitionLog {
         }
     }
 
-    /// Sets whether the next compactions keep expired tombstones and markers.
-    #[doc(hidden)]
-    pub fn keep_tombstones(&self, keeps: bool) {
-        self.compaction.keeps_tombstones.set(keeps);
-    }
-
-    /// Whether a compaction is still replacing the segments below
-    /// [`PartitionLog::dropped_tombstones_end`]. A copy that began now could get a record from an
-    /// old segment, and miss its tombstone in a new one.
-    #[doc(hidden)]
-    pub fn is_dropping_tombstones(&self) -> bool {
-        self.compaction.is_dropping_tombstones.get()
-    }
-
     /// Raises [`PartitionLog::dropped_tombstones_end`] to the leader's value. It becomes durable
     /// before any batch below it is appended.
     pub fn note_dropped_tombstones(&self, end: Offset) {

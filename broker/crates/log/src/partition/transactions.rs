@@ -38,15 +38,10 @@ impl PartitionLog {
         }
         if let Some(logs) = self.open_logs.upgrade() {
             let logs = logs.all();
-            count.counted_transactions(logs.iter().map(|log| log.open_transactions()).sum());
+            let open = logs.iter().map(|log| log.state().open_transactions());
+            count.counted_transactions(open.sum());
         }
         count.has_transaction_capacity()
-    }
-
-    /// Transactions that are open in this log.
-    #[doc(hidden)]
-    pub fn open_transactions(&self) -> usize {
-        self.state().producers().open_transactions().len()
     }
 
     /// Locks the log's transaction index files. The holder must wait for nothing but disk I/O,

@@ -45,7 +45,7 @@ pub fn write_out_large_tails(
                 let mut is_dirty = false;
                 for log in logs.all() {
                     log.release_memory();
-                    is_dirty = is_dirty || log.dirty_bytes() > 0;
+                    is_dirty = is_dirty || log.state().dirty_bytes() > 0;
                     if log.state().has_unwritten_blocks() {
                         write_outs.request(log.id());
                     }

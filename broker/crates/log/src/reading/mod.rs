@@ -306,7 +306,7 @@ impl PartitionLog {
             }
             let end = match purpose {
                 ReadPurpose::Repair => until,
-                _ => self.end_before_withheld(from, until),
+                _ => self.completeness.end_before_withheld(from, until),
             };
             let mut read = self
                 .read_pieces(from, end, &limits, max_held, deadline, purpose)

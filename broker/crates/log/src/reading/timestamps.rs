@@ -35,7 +35,7 @@ impl PartitionLog {
         Box::pin(async move {
             let segments: Vec<_> = self.state().segments().values().cloned().collect();
             let (mut from, until) = (self.log_start_offset().max(offsets.start), offsets.end);
-            let known_end = self.end_before_withheld(offsets.start, until);
+            let known_end = self.completeness.end_before_withheld(offsets.start, until);
             if known_end < until {
                 return Err(self.withheld_at(known_end));
             }

@@ -10,9 +10,9 @@ use crate::ReadError;
 use crate::partition::{PartitionLog, write_txn_indexes};
 use crate::transactions::{Aborted, Scan, Summary, TransactionIndex};
 
-/// The scan position of a rebuild, from which the next index can continue.
-#[derive(Default)]
-struct RebuildCursor {
+/// Loads a log's indexes, oldest first. A rebuild continues the scan of the previous one.
+struct TxnIndexLoader<'a> {
+    log: &'a PartitionLog,
     began: Offset,
     at: Offset,
     scan: Scan,
@@ -25,8 +25,8 @@ impl PartitionLog {
         list: &'a Rc<TransactionIndex>,
     ) -> LocalBoxFuture<'a, Result<(), ReadError>> {
         Box::pin(async move {
-            self.load_or_rebuild(list, true, &mut RebuildCursor::default())
-                .await
+            let mut loader = TxnIndexLoader::new(self, Offset::ZERO);
+            loader.load_or_rebuild(list, true).await
         })
     }
 
@@ -38,34 +38,43 @@ impl PartitionLog {
         lists: Vec<(Rc<TransactionIndex>, bool)>,
     ) -> LocalBoxFuture<'_, ()> {
         Box::pin(async move {
-            let mut rebuilding = RebuildCursor::default();
+            let mut loader = TxnIndexLoader::new(self, Offset::ZERO);
             for (list, may_be_right) in lists {
-                let loaded = self.load_or_rebuild(&list, may_be_right, &mut rebuilding);
-                if let Err(error) = loaded.await {
+                if let Err(error) = loader.load_or_rebuild(&list, may_be_right).await {
                     tracing::error!(
                         path = %list.path().display(),
                         "a transaction index cannot be rebuilt, so its records cannot be read at \
                          read_committed: {error}; stop the broker and run `corelog log verify`"
                     );
-                    rebuilding = RebuildCursor::default();
+                    loader = TxnIndexLoader::new(self, Offset::ZERO);
                 }
                 self.shard_segments.indexes.touch_txn_index(&list);
             }
         })
     }
+}
+
+impl<'a> TxnIndexLoader<'a> {
+    fn new(log: &'a PartitionLog, from: Offset) -> Self {
+        Self {
+            log,
+            began: from,
+            at: from,
+            scan: Scan::default(),
+        }
+    }
 
     async fn load_or_rebuild(
-        &self,
+        &mut self,
         list: &Rc<TransactionIndex>,
         may_be_right: bool,
-        rebuilding: &mut RebuildCursor,
     ) -> Result<(), ReadError> {
         // Concurrent callers wait here and then find the index loaded.
         let _loading = list.begin_loading().await;
         let Some(evicted) = list.evicted_from(Offset::ZERO) else {
             return Ok(());
         };
-        if may_be_right && let Some(entries) = self.read_txn_index(list, evicted).await {
+        if may_be_right && let Some(entries) = self.read_file(list, evicted).await {
             list.loaded(entries);
             return Ok(());
         }
@@ -76,67 +85,59 @@ impl PartitionLog {
             path = %list.path().display(),
             "the transaction index is missing or invalid: rebuilding it from the batches"
         );
-        let entries = self.aborted_in_batches(list, evicted, rebuilding).await?;
+        let entries = self.aborted_in_batches(list, evicted).await?;
         {
             // A checkpoint may be appending to the invalid file.
-            let _held = self.lock_txn_indexes().await;
+            let _held = self.log.lock_txn_indexes().await;
             list.rebuilt(entries);
         }
-        self.state_mut().include_in_checkpoint();
-        if self.resources.check_running().is_ok()
+        self.log.state_mut().include_in_checkpoint();
+        if self.log.resources.check_running().is_ok()
             && let Err(failure) =
-                write_txn_indexes(&[(self, self.end_offset_at(Durability::Sync))]).await
+                write_txn_indexes(&[(self.log, self.log.end_offset_at(Durability::Sync))]).await
         {
-            self.resources.fail(failure);
+            self.log.resources.fail(failure);
         }
         Ok(())
     }
 
     /// Reads the leading entries of the index file, if they match `summary`.
-    async fn read_txn_index(
-        &self,
-        list: &TransactionIndex,
-        summary: Summary,
-    ) -> Option<Vec<Aborted>> {
-        let _held = self.lock_txn_indexes().await;
+    async fn read_file(&self, list: &TransactionIndex, summary: Summary) -> Option<Vec<Aborted>> {
+        let _held = self.log.lock_txn_indexes().await;
         if list.is_retired() {
             return None;
         }
         let length = usize::try_from(summary.bytes()).ok()?;
         let part = (list.path().to_owned(), 0, length);
-        let read = self.resources.storage.read_parts(vec![part]).await.pop()?;
+        let storage = &self.log.resources.storage;
+        let read = storage.read_parts(vec![part]).await.pop()?;
         summary.entries_in(&read.ok()?.0)
     }
 
     /// Rebuilds the entries that `summary` describes from the batches still in the log.
     async fn aborted_in_batches(
-        &self,
+        &mut self,
         list: &Rc<TransactionIndex>,
         summary: Summary,
-        rebuilding: &mut RebuildCursor,
     ) -> Result<Vec<Aborted>, ReadError> {
         let base = {
-            let state = self.state();
+            let state = self.log.state();
             let mut lists = state.transactions().lists().iter();
             let own = lists.find(|(_, it)| Rc::ptr_eq(it, list));
             *own.expect("a list that is not retired is in its log").0
         };
-        let goes_on = (rebuilding.began..=rebuilding.at).contains(&summary.since);
-        if !goes_on || rebuilding.at > base {
-            *rebuilding = RebuildCursor {
-                began: summary.since,
-                at: summary.since,
-                scan: Scan::default(),
-            };
+        let goes_on = (self.began..=self.at).contains(&summary.since);
+        if !goes_on || self.at > base {
+            *self = Self::new(self.log, summary.since);
         }
         let until = Offset::new(summary.last_offset.get().saturating_add(1));
         let mut entries = Vec::new();
-        let read = self.each_batch(rebuilding.at, until, |batch, marker| {
-            let aborted = rebuilding.scan.note(batch.header(), marker);
+        let read = self.log.each_batch(self.at, until, |batch, marker| {
+            let aborted = self.scan.note(batch.header(), marker);
             entries.extend(aborted.filter(|it| it.last_offset >= base));
         });
         read.await?;
-        rebuilding.at = until;
+        self.at = until;
         Ok(entries)
     }
 }

@@ -134,7 +134,7 @@ impl PartitionLog {
         };
         resources
             .producers
-            .add_transactions(self.open_transactions());
+            .add_transactions(self.state().open_transactions());
         self.read_aheads.clear();
         drop((lists, writing, no_checkpoint));
         self.notify_changed();

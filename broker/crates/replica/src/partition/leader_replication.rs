@@ -126,7 +126,7 @@ impl Partition {
             // lacks, or it is still dropping them.
             if from < dropped_tombstones_end
                 && (agreed.dropped_tombstones_end != dropped_tombstones_end
-                    || log.is_dropping_tombstones())
+                    || log.compaction.is_dropping_tombstones())
             {
                 return Err(not_compared(follower));
             }
@@ -138,8 +138,9 @@ impl Partition {
                 epoch_start_offset: epoch_start.expect("who takes followers has begun"),
                 is_sync: in_sync.needs_flush_of(agreed),
                 is_gapless: log.is_gapless_from(from),
-                log_start_offset: in_sync
-                    .log_start_for_followers(log.start_to_replicate(log.log_start_offset())),
+                log_start_offset: in_sync.log_start_for_followers(
+                    log.completeness.start_to_replicate(log.log_start_offset()),
+                ),
                 settled_start_offset,
                 dropped_tombstones_end,
             })
@@ -323,7 +324,10 @@ impl Partition {
         let needed = inner.end_needed_to_join();
         let mut replica = inner.replica.borrow_mut();
         let leader = LeaderOffsets {
-            log_start: inner.log.start_to_replicate(inner.log.log_start_offset()),
+            log_start: inner
+                .log
+                .completeness
+                .start_to_replicate(inner.log.log_start_offset()),
             epoch_start: replica.epoch_start()?,
             high_watermark: replica.offsets().high_watermark.max(needed),
             transactions_end: replica.flushed_transactions_end(),

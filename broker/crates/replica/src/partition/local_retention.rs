@@ -148,6 +148,7 @@ impl PartitionInner {
         let mut start = whole_segments(excess_end.min(seen_end));
         if decides {
             let wanted = log
+                .completeness
                 .start_to_replicate(whole_segments(expired_end.min(seen_end)))
                 .max(range.start.min(high_watermark));
             // Whatever the followers have not deleted yet is left for the next retention check.

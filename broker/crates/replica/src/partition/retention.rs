@@ -18,7 +18,7 @@ impl Partition {
     /// Sets whether compaction keeps expired tombstones and markers.
     #[doc(hidden)]
     pub fn keep_tombstones(&self, keeps: bool) {
-        self.inner.log.keep_tombstones(keeps);
+        self.inner.log.compaction.keep_tombstones(keeps);
     }
 
     /// Rolls the active segment if it is due, and advances the log start offset past expired
@@ -135,9 +135,9 @@ impl Partition {
                 log_start = active.map_or(log_start, |base| base.max(extent.log_start));
             }
         }
-        let log_start = log.start_keeping_lost_offsets(log_start);
+        let log_start = log.completeness.start_keeping_lost_offsets(log_start);
         // Whatever the followers have not deleted yet is left for the next retention check.
-        let confirmed = inner.propose_log_start(log.start_to_replicate(log_start));
+        let confirmed = inner.propose_log_start(log.completeness.start_to_replicate(log_start));
         // Until the leader's epoch has begun, a truncation may still be in progress.
         let is_beginning = {
             let replica = inner.replica.borrow();

@@ -100,7 +100,7 @@ impl ShardState {
             _ if state.isr_and_elr().next().is_none()
                 && corrupt
                     .as_ref()
-                    .is_some_and(|it| !it.is_corruption_lasting()) =>
+                    .is_some_and(|it| !it.corruption.is_lasting()) =>
             {
                 return None;
             }

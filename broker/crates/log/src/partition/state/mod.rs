@@ -439,7 +439,7 @@ impl LogState {
     }
 
     /// Records that the checkpoint with this snapshot is durable.
-    pub(super) fn checkpoint_written(&mut self, log_snapshot: LogSnapshot) {
+    pub(crate) fn checkpoint_written(&mut self, log_snapshot: LogSnapshot) {
         self.checkpointed_revision = log_snapshot.revision;
         self.checkpointed = log_snapshot.start;
     }
@@ -472,5 +472,10 @@ impl LogState {
         written
             .cursor
             .saturating_sub(u64::from(is_roll_unjournaled))
+    }
+
+    /// The number of transactions that are open in this log.
+    pub fn open_transactions(&self) -> usize {
+        self.producers.open_transactions().len()
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::path::Path;
 use std::rc::Rc;
 
 use corelog_protocol::Offset;
@@ -122,5 +123,18 @@ impl LogState {
         self.tail
             .forget_batches_while(|batch| batch.base_offset < end);
         end
+    }
+
+    /// Prevents any of the log's segment files from being opened or created.
+    pub(crate) fn forbid_reopening(&self) {
+        for segment in self.segments().values() {
+            segment.forbid_reopening();
+        }
+    }
+
+    /// Whether `path` is one of the log's segments and its file is closed.
+    pub(crate) fn has_closed(&self, path: &Path) -> bool {
+        let mut segments = self.segments().values();
+        segments.any(|segment| segment.path() == path && !segment.is_open())
     }
 }

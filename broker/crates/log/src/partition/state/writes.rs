@@ -274,4 +274,9 @@ impl LogState {
             }
         }
     }
+
+    /// Bytes of the tail that its segments do not hold yet.
+    pub fn dirty_bytes(&self) -> u64 {
+        self.tail().dirty_bytes(self.tail().end())
+    }
 }

@@ -183,18 +183,18 @@ fn a_copy_knows_of_dropped_tombstones_as_long_as_it_has_the_batches_around_them(
 fn tombstones_stay_on_request_and_every_drop_shows_in_their_end() {
     Restarts::new(1, compacted()).next(async |rig, log| {
         append(rig, log, &[("a", Some("1"), 0), ("a", None, 0)]).await;
-        log.keep_tombstones(true);
+        log.compaction.keep_tombstones(true);
         for _ in 0..3 {
             append(rig, log, &[("b", Some("1"), 0)]).await;
             compact(rig, log).await;
         }
         assert_eq!(left(log).await, [(1, 1), (4, 1)]);
-        log.keep_tombstones(false);
+        log.compaction.keep_tombstones(false);
         log.note_dropped_tombstones(at(3));
         append(rig, log, &[("b", Some("1"), 0)]).await;
         compact(rig, log).await;
         assert_eq!(left(log).await, [(5, 1)]);
         assert_eq!(log.dropped_tombstones_end(), at(4));
-        assert!(!log.is_dropping_tombstones());
+        assert!(!log.compaction.is_dropping_tombstones());
     });
 }

@@ -88,7 +88,11 @@ fn a_search_finds_the_gaps_that_the_mark_lists() {
 fn neither_a_read_nor_retention_passes_offsets_that_may_come_back() {
     run(&mut with_gaps(2, plain), &config(), async |replicas| {
         let log = replicas.log(0);
-        let starts = [4, 8, 12, 16].map(|it| log.start_keeping_lost_offsets(Offset::new(it)).get());
+        let starts = [4, 8, 12, 16].map(|it| {
+            log.completeness
+                .start_keeping_lost_offsets(Offset::new(it))
+                .get()
+        });
         assert_eq!(starts, [0, 8, 8, 16]);
         log.completeness
             .withheld

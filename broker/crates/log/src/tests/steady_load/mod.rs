@@ -136,7 +136,7 @@ async fn through_checkpoints(
 ) -> f64 {
     let totals = || {
         let appended: u64 = broker.logs.iter().map(|it| it.size_bytes()).sum();
-        let dirty: u64 = broker.logs.iter().map(|it| it.dirty_bytes()).sum();
+        let dirty: u64 = broker.logs.iter().map(|it| it.state().dirty_bytes()).sum();
         // A dirty byte will be written at least once more.
         (appended, disk.counters().bytes_written + dirty)
     };

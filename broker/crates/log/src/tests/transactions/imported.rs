@@ -62,7 +62,11 @@ async fn assert_is_served(disk: &Storage, history: &History) -> Rig {
     let log = &rig.logs[&0];
     assert_eq!(log.log_end_offset().get(), history.end());
     assert_eq!(log.first_unstable_offset(), None);
-    assert_eq!(log.known_producers(), 0, "their ids are given out again");
+    assert_eq!(
+        log.state().producers().len(),
+        0,
+        "their ids are given out again"
+    );
     for max_bytes in [1, 1 << 20] {
         check_reads(log, history, max_bytes).await.unwrap();
     }

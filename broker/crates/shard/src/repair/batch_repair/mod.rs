@@ -83,7 +83,7 @@ impl ShardState {
         // Such a follower has stopped following, so the leader will send it no more consumers.
         let awaits_copy = self.replicas.damaged().contains(id) && self.replicas.led(id).is_none();
         partition.is_some_and(|(_, state)| state.replicas.len() > 1)
-            && (awaits_copy || !log.is_some_and(|it| it.is_corruption_lasting()))
+            && (awaits_copy || !log.is_some_and(|it| it.corruption.is_lasting()))
     }
 }
 
@@ -116,7 +116,7 @@ impl LogRepair {
                 has_intact_replica = true;
                 continue;
             } else {
-                self.log.mark_corruption_lasting();
+                self.log.corruption.mark_lasting();
                 let remedy = match error {
                     RepairError::NoSpace(_) => "free some space".to_owned(),
                     _ => format!(
