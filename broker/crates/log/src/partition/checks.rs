@@ -164,4 +164,10 @@ impl PartitionLog {
     pub fn is_gapless_from(&self, from: Offset) -> bool {
         self.resources.checkpoints.keep_manifests.get() && from >= self.state().gaps().end
     }
+
+    /// All offset gaps end at or below this offset.
+    #[doc(hidden)]
+    pub fn gaps_end(&self) -> Offset {
+        self.state().gaps().end
+    }
 }

@@ -20,7 +20,7 @@ use super::consumer_positions::{ConsumerPositions, NO_CONSUMER};
 use super::corruption::Corruption;
 use super::disk_read::ReadAheads;
 use super::read_sizes::ReadSizes;
-use super::state::{LoadedLog, LogSnapshot, LogState};
+use super::state::{LoadedLog, LogState};
 use crate::producers::Producers;
 use crate::resources::{HOT_LOG_BYTES, Resources};
 use crate::segments::{Segment, Segments};
@@ -407,5 +407,10 @@ impl PartitionLog {
                 tracing::warn!(path = %segment.path().display(), "close failed: {error}");
             }
         }
+    }
+
+    #[doc(hidden)]
+    pub fn has_config(&self, config: &LogConfig) -> bool {
+        self.state().config() == config
     }
 }

@@ -184,4 +184,10 @@ impl PartitionLog {
                 .schedule_deletion(segment, delay);
         }
     }
+
+    /// The base offset of the oldest segment.
+    #[doc(hidden)]
+    pub fn first_segment_base(&self) -> Option<Offset> {
+        self.state().segments().keys().next().copied()
+    }
 }

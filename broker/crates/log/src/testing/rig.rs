@@ -10,7 +10,7 @@ use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{
     Compression, Durability, LeaderEpoch, PartitionIndex, ShardId, Timestamp, TopicId,
 };
-use corelog_runtime::{BufferPool, Simulator, Storage, spawn};
+use corelog_runtime::{Permit, BufferPool, Simulator, Storage, spawn};
 use corelog_types::TopicPartition;
 
 use crate::{
@@ -301,4 +301,10 @@ pub(crate) fn keyed_batch(values: &[Vec<u8>], keys: Option<&[u8]>, timestamp: i6
             .unwrap();
     }
     builder.finish(None)
+}
+
+/// Waits until no batch is recompressed on the shard of `log`. None is while the permit lasts.
+pub fn recompression_slot(log: &PartitionLog) -> impl Future<Output = Permit> + use<> {
+    let resources = Rc::clone(&log.resources);
+    async move { resources.rewriting.acquire(1).await }
 }

@@ -24,7 +24,7 @@ impl Partition {
         let log_config = LogConfig::from(config);
         // `set_config` requests an fsync and schedules a hook, which is too slow to do for every
         // partition at startup.
-        if *inner.log.state().config() != log_config {
+        if !inner.log.has_config(&log_config) {
             inner.fsync_before_config_change();
             inner.log.reconfigure(log_config);
         }

@@ -121,7 +121,7 @@ impl ShardState {
     async fn mark_copied_gap(&self, log: &Rc<PartitionLog>, lost: Range<Offset>) {
         let from = lost.start.max(log.log_start_offset());
         let marked = log.completeness.lost.borrow().first_within(from..lost.end);
-        if from >= log.state().gaps().end || marked.is_some_and(|it| it.start == from) {
+        if from >= log.gaps_end() || marked.is_some_and(|it| it.start == from) {
             return;
         }
         let read = log.read_unconfirmed(from, log.log_end_offset(), 1).await;
@@ -157,7 +157,7 @@ impl ShardState {
 pub(super) fn has_unknown_gaps(log: &PartitionLog) -> bool {
     !log.may_be_compacted()
         && !log.completeness.was_searched.get()
-        && log.state().gaps().end > log.log_start_offset()
+        && log.gaps_end() > log.log_start_offset()
 }
 
 /// As much of `offsets` as a message names.

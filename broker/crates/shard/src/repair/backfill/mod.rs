@@ -216,7 +216,7 @@ impl Backfill {
     }
 
     fn suspect_all_gaps(&self) {
-        let with_gaps = self.log.log_start_offset()..self.log.state().gaps().end;
+        let with_gaps = self.log.log_start_offset()..self.log.gaps_end();
         let completeness = &self.log.completeness;
         completeness.suspect_gaps.borrow_mut().insert(with_gaps);
         completeness.was_searched.set(true);
@@ -254,5 +254,5 @@ fn is_unmarked(log: &PartitionLog) -> bool {
 /// The log start offset, if the loss of the oldest segments could have put it there.
 fn start_of_first_segment(log: &PartitionLog) -> Option<Offset> {
     let start = log.log_start_offset();
-    (start > Offset::ZERO && log.state().segments().keys().next() == Some(&start)).then_some(start)
+    (start > Offset::ZERO && log.first_segment_base() == Some(start)).then_some(start)
 }

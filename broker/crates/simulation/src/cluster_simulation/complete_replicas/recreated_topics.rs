@@ -105,9 +105,9 @@ fn delay_recompression(cluster: &Cluster, id: PartitionId) {
         let Some(log) = cluster.model().replicas.log(id, node) else {
             continue;
         };
-        let resources = Rc::clone(&log.resources);
+        let slot = corelog_log::testing::rig::recompression_slot(&log);
         cluster.machine(node).spawn(async move {
-            let _slot = resources.rewriting.acquire(1).await;
+            let _slot = slot.await;
             pause_micros(0..15_000).await;
         });
     }
