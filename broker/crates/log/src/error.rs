@@ -27,8 +27,7 @@ pub struct LogFailure {
 }
 
 impl LogFailure {
-    #[doc(hidden)]
-    pub fn new(operation: &'static str, path: &Path, error: &io::Error) -> LogFailure {
+    pub(crate) fn new(operation: &'static str, path: &Path, error: &io::Error) -> LogFailure {
         LogFailure {
             operation,
             path: path.to_owned(),
@@ -46,8 +45,7 @@ impl LogFailure {
     }
 
     /// The error for callers that were still waiting when the logs were closed.
-    #[doc(hidden)]
-    pub fn closed() -> LogFailure {
+    pub(crate) fn closed() -> LogFailure {
         LogFailure {
             operation: "flush",
             path: PathBuf::from(JOURNAL_FOLDER),
@@ -137,8 +135,7 @@ impl LogError {
         matches!(self, LogError::Io { source, .. } if matches!(source.kind(), NotFound | Interrupted))
     }
 
-    #[doc(hidden)]
-    pub fn io(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> LogError {
+    pub(crate) fn io(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> LogError {
         let path = path.to_owned();
         move |source| LogError::Io {
             operation,
@@ -311,13 +308,14 @@ fn writes_nothing(operation: &str) -> bool {
 
 impl RecoveryError {
     /// Whether the disk may have lost writes that it had completed.
-    #[doc(hidden)]
-    pub fn is_write_failure(&self) -> bool {
+    pub(crate) fn is_write_failure(&self) -> bool {
         matches!(self, RecoveryError::Io { operation, .. } if !writes_nothing(operation))
     }
 
-    #[doc(hidden)]
-    pub fn io(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> RecoveryError {
+    pub(crate) fn io(
+        operation: &'static str,
+        path: &Path,
+    ) -> impl FnOnce(io::Error) -> RecoveryError {
         let path = path.to_owned();
         move |source| RecoveryError::Io {
             operation,

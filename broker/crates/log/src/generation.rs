@@ -24,8 +24,7 @@ pub struct Generation {
 
 impl Generation {
     /// The next generation. `boot` identifies the machine's current boot.
-    #[doc(hidden)]
-    pub fn next(self, boot: Option<u32>) -> Generation {
+    pub(crate) fn next(self, boot: Option<u32>) -> Generation {
         let random = random_u64();
         Generation {
             number: self.number + 1,
@@ -34,8 +33,7 @@ impl Generation {
     }
 
     /// Whether the machine has not rebooted since this generation began.
-    #[doc(hidden)]
-    pub fn is_since(self, boot: Option<u32>) -> bool {
+    pub(crate) fn is_since(self, boot: Option<u32>) -> bool {
         is_planted(Canary::RebootIgnored) || boot.is_some_and(|boot| self.salt as u32 == boot)
     }
 }

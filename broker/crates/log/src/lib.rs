@@ -63,7 +63,7 @@ mod transactions;
 mod truncation;
 mod with_released;
 
-pub use corelog_log_scheduler::{DiskLimits, DiskOptions, DiskScheduler, DiskStats};
+pub use corelog_log_scheduler::{DiskLimits, DiskOptions, DiskScheduler};
 pub use error::{AppendError, LogError, LogFailure, ReadError, RearrangeError, RecoveryError};
 pub use generation::Generation;
 pub use opening::{CreatedLogs, DirSnapshot, NewPartition};
@@ -92,9 +92,7 @@ pub use replica_quarantine::{CorruptCopyAction, QuarantineReason};
 pub use reread::{REREAD_PAUSES, read_evidence};
 #[doc(hidden)]
 pub use resources::RangeEntry;
-pub use resources::{
-    FetchMemory, FetchPermit, LogStats, MIN_MEMORY_WAIT, failure_marker, wait_for_memory,
-};
+pub use resources::{FetchMemory, FetchPermit, LogStats, failure_marker};
 #[doc(hidden)]
 pub use scrub::{RepairBatches, RepairError, Scrub, gaps};
 #[doc(hidden)]

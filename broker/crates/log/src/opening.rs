@@ -142,8 +142,7 @@ impl ShardLog {
     }
 
     /// Like [`ShardLog::load_log`], with a snapshot from [`ShardLog::look_into`].
-    #[doc(hidden)]
-    pub fn open_prefetched<'a>(
+    pub(crate) fn open_prefetched<'a>(
         &'a self,
         id: TopicPartition,
         dir: &'a str,

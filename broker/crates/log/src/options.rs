@@ -17,8 +17,8 @@ const SMALLEST_JOURNAL_FILE: u64 = 1 << 20;
 /// A group is full at this many inline bytes, or at a quarter of a journal file.
 const GROUP_INLINE_BYTES: usize = 768 << 10;
 /// The page cache ring starts with at most this size, and may grow to this many times its first.
-pub const MAX_RING_BYTES: usize = 64 << 20;
-pub const RING_GROWTH: usize = 3;
+pub(crate) const MAX_RING_BYTES: usize = 64 << 20;
+pub(crate) const RING_GROWTH: usize = 3;
 
 /// Up to `open_files` divided by this many unlinked files may be held open for gradual truncation.
 pub(crate) const EMPTIED_SHARE: usize = 4;
@@ -57,31 +57,27 @@ impl Default for JournalOptions {
 
 impl JournalOptions {
     /// A group's inline bytes never have a higher limit than this.
-    #[doc(hidden)]
     #[inline]
-    pub fn quarter_file(&self) -> usize {
+    pub(crate) fn quarter_file(&self) -> usize {
         usize::try_from(self.file_bytes / 4).unwrap_or(usize::MAX)
     }
 
     /// A group is full at this many inline bytes.
-    #[doc(hidden)]
     #[inline]
-    pub fn group_inline_bytes(&self) -> usize {
+    pub(crate) fn group_inline_bytes(&self) -> usize {
         GROUP_INLINE_BYTES.min(self.quarter_file())
     }
 
     /// The most bytes of a log that are in the page cache ring and in no group. One group must take
     /// them all.
-    #[doc(hidden)]
     #[inline]
-    pub fn max_copied_bytes(&self) -> usize {
+    pub(crate) fn max_copied_bytes(&self) -> usize {
         (2 * GROUP_INLINE_BYTES).min(self.quarter_file())
     }
 
     /// The size of the page cache ring before it has grown.
-    #[doc(hidden)]
     #[inline]
-    pub fn ring_bytes(&self) -> usize {
+    pub(crate) fn ring_bytes(&self) -> usize {
         MAX_RING_BYTES.min(self.quarter_file().saturating_mul(4))
     }
 }

@@ -6,13 +6,13 @@ use corelog_protocol::ShardId;
 use siphasher::sip::SipHasher24;
 
 /// The directory of all journals and checkpoints, inside the data directory.
-pub const JOURNAL_FOLDER: &str = "journal";
+pub(crate) const JOURNAL_FOLDER: &str = "journal";
 /// The parent of the partition directories, inside the data directory.
 pub const DATA_FOLDER: &str = "data";
 /// The directory of quarantined replicas, inside the data directory.
 pub const QUARANTINE_DIR: &str = "quarantine";
 /// The most that is read of the small files beside a partition's segments.
-pub const MAX_SMALL_FILE_BYTES: usize = 1 << 20;
+pub(crate) const MAX_SMALL_FILE_BYTES: usize = 1 << 20;
 
 /// What the longest suffix in `quarantine` leaves of a file name's 255 bytes.
 const QUARANTINE_STEM_BYTES_MAX: usize = 255 - ".1700000000000.elsewhere".len();
@@ -68,8 +68,7 @@ impl ShardFile {
     }
 
     /// The record of how far its journal was written: `shard-3.progress`.
-    #[doc(hidden)]
-    pub fn progress_path(shard: ShardId) -> PathBuf {
+    pub(crate) fn progress_path(shard: ShardId) -> PathBuf {
         Self::Checkpoint.path(shard).with_extension("progress")
     }
 

@@ -17,7 +17,10 @@ use crate::canary::{Canary, is_planted};
 pub const REREAD_PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
 
 /// Like [`Storage::read_parts`], and repeats the reads that fail although their file exists.
-pub fn read_with_retries(storage: &Storage, parts: Vec<Part>) -> LocalBoxFuture<'_, Vec<PartRead>> {
+pub(crate) fn read_with_retries(
+    storage: &Storage,
+    parts: Vec<Part>,
+) -> LocalBoxFuture<'_, Vec<PartRead>> {
     Box::pin(async move {
         let has_failed =
             |it: &PartRead| matches!(it, Err(it) if it.kind() != io::ErrorKind::NotFound);
@@ -45,7 +48,7 @@ pub async fn read_evidence(storage: &Storage, path: &Path, length: usize) -> io:
 }
 
 /// What [`read_evidence`] returns for a result of [`read_with_retries`].
-pub fn evidence_in(path: &Path, read: PartRead) -> io::Result<Vec<u8>> {
+pub(crate) fn evidence_in(path: &Path, read: PartRead) -> io::Result<Vec<u8>> {
     match read {
         Ok((bytes, _)) => Ok(bytes),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),

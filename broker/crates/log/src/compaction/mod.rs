@@ -53,10 +53,10 @@ use super::segments::{Segment, Segments};
 use clean::Job;
 use error::CleanerError;
 use plan::{ClosedSegment, Dirtiness, is_too_young};
-pub use swap::finish_interrupted;
+pub(crate) use swap::finish_interrupted;
 
 /// A shard's log cleaner.
-pub struct Compaction {
+pub(crate) struct Compaction {
     resources: Rc<Resources>,
     shard_segments: Rc<Segments>,
     logs: Rc<OpenLogs>,
@@ -72,7 +72,7 @@ pub struct Compaction {
 }
 
 impl Compaction {
-    pub fn new(
+    pub(crate) fn new(
         resources: &Rc<Resources>,
         shard_segments: &Rc<Segments>,
         logs: &Rc<OpenLogs>,
@@ -91,18 +91,18 @@ impl Compaction {
     }
 
     /// Aborts the running compaction and waits for it.
-    pub async fn stop(&self) {
+    pub(crate) async fn stop(&self) {
         self.stopped.set(true);
         drop(self.only_one.acquire(1).await);
     }
 
     /// How full the last offset map became.
-    pub fn map_fill_percent(&self) -> u64 {
+    pub(crate) fn map_fill_percent(&self) -> u64 {
         self.map_fill_percent.get()
     }
 
     /// The highest dirty ratio at the last scan.
-    pub fn dirtiest_percent(&self) -> u64 {
+    pub(crate) fn dirtiest_percent(&self) -> u64 {
         self.dirtiest_percent.get()
     }
 }
@@ -162,7 +162,7 @@ impl Compaction {
     ///
     /// # Errors
     /// The log directory has stopped.
-    pub fn compact_next<'a>(
+    pub(crate) fn compact_next<'a>(
         &'a self,
         readable: &'a dyn Fn(TopicPartition) -> Option<Offset>,
     ) -> LocalBoxFuture<'a, Result<bool, LogError>> {
@@ -264,7 +264,7 @@ impl Compaction {
     }
 
     /// Logs that are not compacted any more because a batch could not be read.
-    pub fn uncleanable_partitions(&self) -> u64 {
+    pub(crate) fn uncleanable_partitions(&self) -> u64 {
         let logs = self.logs.all();
         let is_compacted = |log: &PartitionLog| log.state().config().compaction.is_some();
         let uncleanable = (logs.iter()).filter(|log| {

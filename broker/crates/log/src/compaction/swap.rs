@@ -186,7 +186,7 @@ fn swap_path(log: &Path) -> PathBuf {
 
 /// Rolls back or completes a compaction that a crash interrupted. Returns `false` if there was
 /// none. The log's closed segments end at `closed_end`.
-pub fn finish_interrupted<'a>(
+pub(crate) fn finish_interrupted<'a>(
     storage: &'a Storage,
     id: TopicPartition,
     dir: &'a Path,

@@ -4,10 +4,9 @@
 pub use crate::journal::format::{Entries, EntryHeader, EntryKind, GroupHeader};
 pub use crate::journal::ring_scan::{ScannedRing, copies_in};
 pub use crate::journal::{ProgressFile, ScannedBody, ScannedGroup};
+pub use crate::opening::completeness::Repairs;
 pub use crate::partition::directory::{EPOCH_CHECKPOINT, encode_epochs};
 pub use crate::partition::first_dirty::FILE_NAME as FIRST_DIRTY;
 pub use crate::paths::QUARANTINE_DIR;
-pub use crate::segments::{SIDECAR_EXTENSIONS, log_file_name};
-
-pub use crate::opening::completeness::Repairs;
 pub use crate::recovery::journal_holes::{Hole, find_holes};
+pub use crate::segments::{SIDECAR_EXTENSIONS, log_file_name};

@@ -51,7 +51,7 @@ const SLOW_BURST: Duration = Duration::from_millis(100);
 /// No copy counts for longer, so that the ring is soon used again after a long freeze.
 const SLOW_MAX: Duration = Duration::from_secs(1);
 
-pub struct CacheRing {
+pub(crate) struct CacheRing {
     resources: Rc<Resources>,
     progress: Rc<ProgressFile>,
     /// `None` if it could not be created, as on a full disk, or after a failed write.
@@ -149,7 +149,7 @@ impl CopyHook {
 }
 
 impl CacheRing {
-    pub async fn open(resources: &Rc<Resources>, progress: &Rc<ProgressFile>) -> CacheRing {
+    pub(crate) async fn open(resources: &Rc<Resources>, progress: &Rc<ProgressFile>) -> CacheRing {
         let part_bytes = resources.options.journal.ring_bytes() / PARTS / BLOCK * BLOCK;
         let (storage, path) = (
             &resources.storage,
@@ -182,7 +182,7 @@ impl CacheRing {
     }
 
     /// Copies the appends of each turn, until the logs stop.
-    pub fn start(self) {
+    pub(crate) fn start(self) {
         let resources = Rc::clone(&self.resources);
         let hook: Rc<dyn TurnHook> = Rc::new(CopyHook {
             ring: RefCell::new(self),

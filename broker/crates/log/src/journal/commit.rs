@@ -65,7 +65,7 @@ enum NextGroup {
 }
 
 /// Drains the shard's `CommitQueue` into the journal.
-pub struct GroupCommitter {
+pub(crate) struct GroupCommitter {
     resources: Rc<Resources>,
     files: Rc<JournalFiles>,
     progress: Rc<ProgressFile>,
@@ -92,7 +92,7 @@ pub struct GroupCommitter {
 }
 
 impl GroupCommitter {
-    pub fn new(
+    pub(crate) fn new(
         resources: &Rc<Resources>,
         files: &Rc<JournalFiles>,
         progress: Rc<ProgressFile>,
@@ -116,7 +116,7 @@ impl GroupCommitter {
     }
 
     /// The age of the oldest write or fsync in flight, or zero.
-    pub fn stalled_for(&self) -> Duration {
+    pub(crate) fn stalled_for(&self) -> Duration {
         let groups = self.groups.borrow();
         let unwritten = groups_after(&groups, self.written.get()).next();
         let began = unwritten.map(|group| group.submitted).into_iter();
@@ -124,7 +124,7 @@ impl GroupCommitter {
         oldest.map_or(Duration::ZERO, |began| now() - began)
     }
 
-    pub fn take_disk_activity(&self) -> DiskActivity {
+    pub(crate) fn take_disk_activity(&self) -> DiskActivity {
         let groups = self.groups.borrow();
         let unwritten = groups_after(&groups, self.written.get()).next();
         let (write, fsync) = (unwritten.map(|it| it.submitted), self.flush_began.get());
@@ -132,7 +132,7 @@ impl GroupCommitter {
     }
 
     /// Starts the tasks that write and fsync groups.
-    pub fn start(self: &Rc<Self>) {
+    pub(crate) fn start(self: &Rc<Self>) {
         let tasks = &self.resources.tasks;
         tasks.spawn_unboxed(Rc::clone(self).form_groups());
         tasks.spawn_unboxed(Rc::clone(self).flush_groups());

@@ -63,7 +63,7 @@ struct JournalFile {
 }
 
 /// The ring of files of one shard.
-pub struct JournalFiles {
+pub(crate) struct JournalFiles {
     file_bytes: u64,
     /// By index.
     files: RefCell<Vec<JournalFile>>,
@@ -95,10 +95,10 @@ struct CheckpointProgress {
 }
 
 /// Held by a running checkpoint, to report its progress.
-pub struct CheckpointGuard<'a>(&'a JournalFiles);
+pub(crate) struct CheckpointGuard<'a>(&'a JournalFiles);
 
 impl CheckpointGuard<'_> {
-    pub fn step(&self) {
+    pub(crate) fn step(&self) {
         self.0.checkpoint.update(|progress| {
             progress.map(|it| CheckpointProgress {
                 done: it.done + 1,
@@ -110,7 +110,7 @@ impl CheckpointGuard<'_> {
     }
 
     /// How far the checkpoint lags behind appends, from 0 to 1.
-    pub fn backlog(&self) -> f64 {
+    pub(crate) fn backlog(&self) -> f64 {
         self.0.checkpoint_backlog()
     }
 }
@@ -131,7 +131,9 @@ impl Drop for CheckpointGuard<'_> {
 
 impl JournalFiles {
     /// Opens the files, with enough space and zeros for the first commits.
-    pub fn open(resources: &Resources) -> LocalBoxFuture<'_, Result<JournalFiles, LogError>> {
+    pub(crate) fn open(
+        resources: &Resources,
+    ) -> LocalBoxFuture<'_, Result<JournalFiles, LogError>> {
         Box::pin(async move {
             let files = JournalFiles {
                 file_bytes: resources.options.journal.file_bytes,
@@ -154,7 +156,7 @@ impl JournalFiles {
 
     /// Allocates and zero-fills the rest of the journal when the shard gets load. Runs until the
     /// logs stop.
-    pub fn prepare(self: Rc<Self>, resources: Rc<Resources>) -> LocalBoxFuture<'static, ()> {
+    pub(crate) fn prepare(self: Rc<Self>, resources: Rc<Resources>) -> LocalBoxFuture<'static, ()> {
         Box::pin(async move {
             let fail = |failure| resources.fail(failure);
             let grow = async { self.grow_under_load(&resources).await.unwrap_or_else(fail) };
@@ -192,7 +194,7 @@ impl JournalFiles {
                 .any(|index| index != self.active.get() && files[index].last_sequence.is_none())
     }
 
-    pub fn begin_checkpoint(&self, steps: usize) -> CheckpointGuard<'_> {
+    pub(crate) fn begin_checkpoint(&self, steps: usize) -> CheckpointGuard<'_> {
         self.checkpoint.set(Some(CheckpointProgress {
             free_bytes: self.free_bytes(),
             steps,
@@ -269,7 +271,7 @@ impl JournalFiles {
     }
 
     /// Frees the files whose groups are all at or below `through`, but for the active one.
-    pub fn recycle(&self, through: u64) {
+    pub(crate) fn recycle(&self, through: u64) {
         let mut files = self.files.borrow_mut();
         for (index, file) in files.iter_mut().enumerate() {
             if index != self.active.get() && file.last_sequence.is_some_and(|last| last <= through)
@@ -282,7 +284,7 @@ impl JournalFiles {
     }
 
     /// Wakes the tasks that wait for space, because there may be some or the logs have stopped.
-    pub fn wake(&self) {
+    pub(crate) fn wake(&self) {
         self.preparation_due.notify_waiters();
         self.capacity_freed.notify_waiters();
     }
@@ -294,12 +296,12 @@ impl JournalFiles {
 
     /// Whether half of the files are full, which triggers a checkpoint. Larger checkpoints are more
     /// efficient, but appends need the other half in the meantime.
-    pub fn is_half_used(&self) -> bool {
+    pub(crate) fn is_half_used(&self) -> bool {
         self.files_in_use() > self.files.borrow().len() / 2
     }
 
     /// Files that hold groups no checkpoint covers, the active one included.
-    pub fn files_in_use(&self) -> usize {
+    pub(crate) fn files_in_use(&self) -> usize {
         self.files
             .borrow()
             .iter()

@@ -13,14 +13,14 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned, transmut
 use crate::Generation;
 
 /// "CLJG" as little-endian bytes.
-pub const GROUP_MAGIC: u32 = u32::from_le_bytes(*b"CLJG");
+pub(crate) const GROUP_MAGIC: u32 = u32::from_le_bytes(*b"CLJG");
 /// "CLJC": a copy in the page cache ring, which otherwise looks like a group.
 pub(crate) const COPY_MAGIC: u32 = u32::from_le_bytes(*b"CLJC");
 /// Copies start at multiples of this.
 pub(crate) const COPY_ALIGNMENT: usize = 8;
-pub const FORMAT_VERSION: u16 = 3;
+pub(crate) const FORMAT_VERSION: u16 = 3;
 /// No journal reaches this sequence. Decoders refuse higher ones, so recovery can add to any.
-pub const MAX_SEQUENCE: u64 = i64::MAX as u64;
+pub(crate) const MAX_SEQUENCE: u64 = i64::MAX as u64;
 pub const GROUP_HEADER_BYTES: usize = size_of::<GroupHeaderBytes>();
 pub const ENTRY_HEADER_BYTES: usize = size_of::<EntryHeaderBytes>();
 
@@ -38,7 +38,7 @@ const ENTRY_CRC_TO: usize = 76;
 /// The initial CRC value of a group's entries. It invalidates stale entries that an older group
 /// left in the same block.
 #[derive(Debug, Clone, Copy)]
-pub struct EntryCrcSeed(u32);
+pub(crate) struct EntryCrcSeed(u32);
 
 impl EntryCrcSeed {
     pub(crate) fn new(generation: u64, salt: u64, sequence: u64) -> EntryCrcSeed {
@@ -104,7 +104,8 @@ struct EntryHeaderBytes {
 }
 
 /// The position of every field, for the test of `broker/docs/on_disk_format.md`.
-pub fn field_positions() -> Vec<(&'static str, usize)> {
+#[cfg(test)]
+pub(crate) fn field_positions() -> Vec<(&'static str, usize)> {
     use std::mem::offset_of;
     vec![
         ("group magic", offset_of!(GroupHeaderBytes, magic)),
@@ -184,11 +185,11 @@ pub struct GroupHeader {
 
 impl GroupHeader {
     /// The initial CRC value of the group's entries.
-    pub fn entry_seal(&self) -> EntryCrcSeed {
+    pub(crate) fn entry_seal(&self) -> EntryCrcSeed {
         EntryCrcSeed::new(self.generation, self.salt, self.sequence)
     }
 
-    pub fn encode(&self, out: &mut [u8]) {
+    pub(crate) fn encode(&self, out: &mut [u8]) {
         self.encode_as(GROUP_MAGIC, out);
     }
 
@@ -317,7 +318,7 @@ pub struct EntryHeader {
 
 impl EntryHeader {
     /// An entry with all other fields zeroed.
-    pub fn of(kind: EntryKind, topic_partition: TopicPartition) -> EntryHeader {
+    pub(crate) fn of(kind: EntryKind, topic_partition: TopicPartition) -> EntryHeader {
         EntryHeader {
             kind,
             topic_partition,
@@ -333,7 +334,7 @@ impl EntryHeader {
         }
     }
 
-    pub fn encode(&self, seal: EntryCrcSeed, out: &mut [u8]) {
+    pub(crate) fn encode(&self, seal: EntryCrcSeed, out: &mut [u8]) {
         let mut bytes = EntryHeaderBytes {
             kind: self.kind as u8,
             flags: if self.has_gaps { HAS_GAPS } else { 0 },

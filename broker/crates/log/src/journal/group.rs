@@ -13,12 +13,12 @@ use crate::Generation;
 
 /// The group header fields that do not depend on the body.
 #[derive(Debug, Clone, Copy)]
-pub struct GroupMetadata {
-    pub shard: u16,
-    pub generation: Generation,
-    pub sequence: u64,
-    pub flushed_sequence: u64,
-    pub written_sequence: u64,
+pub(crate) struct GroupMetadata {
+    pub(crate) shard: u16,
+    pub(crate) generation: Generation,
+    pub(crate) sequence: u64,
+    pub(crate) flushed_sequence: u64,
+    pub(crate) written_sequence: u64,
 }
 
 impl GroupMetadata {
@@ -39,7 +39,7 @@ impl GroupMetadata {
 }
 
 /// Collects the entries of the next group. Reused to avoid allocations.
-pub struct GroupBuilder<D> {
+pub(crate) struct GroupBuilder<D> {
     entries: Vec<Entry>,
     pieces: Vec<D>,
     body_length: usize,
@@ -58,7 +58,7 @@ impl<D: Deref<Target = [u8]>> Default for GroupBuilder<D> {
 }
 
 impl<D: Deref<Target = [u8]>> GroupBuilder<D> {
-    pub fn new() -> GroupBuilder<D> {
+    pub(crate) fn new() -> GroupBuilder<D> {
         GroupBuilder {
             entries: Vec::new(),
             pieces: Vec::new(),
@@ -66,7 +66,7 @@ impl<D: Deref<Target = [u8]>> GroupBuilder<D> {
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
@@ -81,7 +81,7 @@ impl<D: Deref<Target = [u8]>> GroupBuilder<D> {
 
     /// Adds an entry that carries `pieces`, in order; their lengths must add up to what the header
     /// says it carries.
-    pub fn push(&mut self, header: EntryHeader, pieces: impl IntoIterator<Item = D>) {
+    pub(crate) fn push(&mut self, header: EntryHeader, pieces: impl IntoIterator<Item = D>) {
         self.push_append(header, pieces, false);
     }
 
@@ -116,12 +116,12 @@ impl<D: Deref<Target = [u8]>> GroupBuilder<D> {
     }
 
     /// Bytes of the group on disk: header, body, padding to a whole block.
-    pub fn encoded_bytes(&self) -> usize {
+    pub(crate) fn encoded_bytes(&self) -> usize {
         (GROUP_HEADER_BYTES + self.body_length).next_multiple_of(BLOCK)
     }
 
     /// Fills `out`, whose capacity is [`GroupBuilder::encoded_bytes`], and empties the builder.
-    pub fn encode(&mut self, stamp: &GroupMetadata, out: &mut AppendBuffer) {
+    pub(crate) fn encode(&mut self, stamp: &GroupMetadata, out: &mut AppendBuffer) {
         assert_eq!(out.remaining(), self.encoded_bytes());
         out.pad_to(GROUP_HEADER_BYTES);
         let seal = EntryCrcSeed::of(stamp.generation, stamp.sequence);

@@ -20,15 +20,15 @@ use crate::{Generation, RecoveryError};
 pub const MAGIC: [u8; 4] = *b"CLBB";
 const LARGEST_FILE: u64 = 1 << 30;
 
-pub type PartialBlocks = BTreeMap<TopicPartition, Vec<u8>>;
+pub(crate) type PartialBlocks = BTreeMap<TopicPartition, Vec<u8>>;
 
 /// The file in which recovery saves blocks.
-pub fn path() -> PathBuf {
+pub(crate) fn path() -> PathBuf {
     Path::new(JOURNAL_FOLDER).join("start.blocks")
 }
 
 /// Reads saved blocks. Returns none if the file is missing or from another generation.
-pub async fn load(
+pub(crate) async fn load(
     storage: &Storage,
     path: &Path,
     generation: Generation,

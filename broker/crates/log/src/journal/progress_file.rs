@@ -40,7 +40,7 @@ pub struct ProgressFile {
 }
 
 impl ProgressFile {
-    pub async fn open(storage: &Storage, shard: ShardId, generation: Generation) -> Self {
+    pub(crate) async fn open(storage: &Storage, shard: ShardId, generation: Generation) -> Self {
         let opened = storage
             .open_cached(&ShardFile::progress_path(shard), BLOCK)
             .await
@@ -60,7 +60,7 @@ impl ProgressFile {
     }
 
     /// Reads the record at `path`, if it is intact and of this shard and generation.
-    pub async fn load(
+    pub(crate) async fn load(
         storage: &Storage,
         path: &Path,
         shard: ShardId,
@@ -72,7 +72,7 @@ impl ProgressFile {
     }
 
     /// Asks for the write and the fsync of a group to be recorded. Its write has not begun.
-    pub fn record_through(&self, sequence: u64) {
+    pub(crate) fn record_through(&self, sequence: u64) {
         self.wanted.set(self.wanted.get().max(sequence));
     }
 
@@ -114,7 +114,7 @@ impl ProgressFile {
 
     /// Records that the journal ends with the group `last`, if that is fsynced. No task may form
     /// another.
-    pub async fn close(&self, last: u64) {
+    pub(crate) async fn close(&self, last: u64) {
         if self.flushed.get() == last {
             self.due.set(Some(STOPPED));
         }

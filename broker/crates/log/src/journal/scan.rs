@@ -84,7 +84,7 @@ pub struct ScannedJournal {
 
 impl ScannedJournal {
     /// Stands for a journal that need not be read, because a checkpoint covers all its groups.
-    pub fn covered(touched: BTreeSet<TopicPartition>) -> ScannedJournal {
+    pub(crate) fn covered(touched: BTreeSet<TopicPartition>) -> ScannedJournal {
         ScannedJournal {
             touched,
             ..ScannedJournal::default()

@@ -20,7 +20,7 @@ const MIN_ROLLED_BYTES: u64 = 8 * BLOCK as u64;
 const FIRST_STEP_DIVISOR: u64 = 4;
 
 /// The priority of the partition with this directory.
-pub fn space_priority_of(dir: &Path) -> SpacePriority {
+pub(crate) fn space_priority_of(dir: &Path) -> SpacePriority {
     let name = dir.file_name().and_then(|it| it.to_str());
     match name.and_then(|it| it.rsplit_once('-')) {
         Some((OFFSETS_TOPIC | TRANSACTIONS_TOPIC, _)) => SpacePriority::Coordinators,

@@ -40,8 +40,12 @@ impl PartitionLog {
     }
 
     /// Notes that a consumer has taken these bytes of a range, in a read up to `end_offset`.
-    #[doc(hidden)]
-    pub fn mark_consumed(&self, range: &SegmentRange, bytes: Range<u64>, end_offset: Offset) {
+    pub(crate) fn mark_consumed(
+        &self,
+        range: &SegmentRange,
+        bytes: Range<u64>,
+        end_offset: Offset,
+    ) {
         // After a second consumer, more may follow. A lone one repeats reads that it could not send.
         if range.was_consumed(bytes.start) && self.all_consumers().count() > 1 {
             range.keep();
@@ -84,30 +88,26 @@ impl PartitionLog {
 
     /// Like [`PartitionLog::cache_written`], and forgets the readers' positions. If nothing is dirty, the
     /// log then has no memory of the pool that the cache cannot evict.
-    #[doc(hidden)]
-    pub fn release_memory(&self) {
+    pub(crate) fn release_memory(&self) {
         self.read_aheads.clear();
         self.cache_idle_tail();
     }
 
     /// Like [`PartitionLog::cache_written`], and includes the last chunks if nothing is dirty.
-    #[doc(hidden)]
-    pub fn cache_idle_tail(&self) {
+    pub(crate) fn cache_idle_tail(&self) {
         self.state_mut()
             .cache_idle_tail(&self.resources.memory.cache.size);
         self.cache_written();
     }
 
     /// Evicts the chunks that the segments hold.
-    #[doc(hidden)]
-    pub fn evict_tail(&self) {
+    pub(crate) fn evict_tail(&self) {
         self.release_memory();
         self.state_mut().tail_mut().evict_all();
     }
 
     /// Evicts all that the segments hold.
-    #[doc(hidden)]
-    pub fn leave_cache(&self) {
+    pub(crate) fn leave_cache(&self) {
         let cache = &self.resources.memory.cache;
         cache.dropping(|| {
             self.evict_tail();

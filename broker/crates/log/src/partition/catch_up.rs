@@ -11,7 +11,7 @@ use super::PartitionLog;
 use crate::canary::{Canary, is_planted};
 
 /// A reader yields to commits only if it reads this many times as fast as its log grows.
-pub const CATCH_UP_FACTOR: u8 = 2;
+pub(crate) const CATCH_UP_FACTOR: u8 = 2;
 
 /// A follower's speed is measured over at most this long.
 const SPAN: Duration = Duration::from_secs(5);

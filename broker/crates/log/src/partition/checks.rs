@@ -17,21 +17,21 @@ use crate::ReadError;
 use crate::canary::{Canary, is_planted};
 
 /// The header bytes up to and including the last offset delta.
-pub const PEEK_BYTES: usize = 27;
+pub(crate) const PEEK_BYTES: usize = 27;
 
 /// The leading header fields, which are enough to find the next batch.
-pub struct BatchPrefix {
-    pub size: usize,
-    pub base_offset: i64,
-    pub last_offset: i64,
+pub(crate) struct BatchPrefix {
+    pub(crate) size: usize,
+    pub(crate) base_offset: i64,
+    pub(crate) last_offset: i64,
     leader_epoch: i32,
-    pub crc: u32,
+    pub(crate) crc: u32,
 }
 
 impl BatchPrefix {
     /// `None` when these are not the first bytes of a batch.
     #[inline]
-    pub fn read(header: &[u8]) -> Option<BatchPrefix> {
+    pub(crate) fn read(header: &[u8]) -> Option<BatchPrefix> {
         let i32_at = |at: usize| Some(i32::from_be_bytes(header.get(at..at + 4)?.try_into().ok()?));
         let base_offset = i64::from_be_bytes(header.get(..8)?.try_into().ok()?);
         let length = usize::try_from(i32_at(8)?).ok()?;
@@ -69,7 +69,7 @@ impl BatchPrefix {
 
     /// Verifies the leader epoch, and the CRC against the one `computed` from the batch's bytes.
     #[inline]
-    pub fn verify(&self, computed: u32, log: &LogState) -> Result<(), String> {
+    pub(crate) fn verify(&self, computed: u32, log: &LogState) -> Result<(), String> {
         if is_planted(Canary::ReadsNotChecked) || is_planted(Canary::ChecksumNotChecked) {
             return Ok(());
         }
@@ -83,7 +83,7 @@ impl BatchPrefix {
 }
 
 /// Fails unless `asked` lies between the log start and end offsets.
-pub fn check_in_range(state: &LogState, asked: Offset) -> Result<(), ReadError> {
+pub(crate) fn check_in_range(state: &LogState, asked: Offset) -> Result<(), ReadError> {
     let (log_start, log_end) = (state.log_start(), state.log_end());
     match (log_start..=log_end).contains(&asked) {
         true => Ok(()),
@@ -108,7 +108,7 @@ fn missing(from: Offset, until: Offset) -> String {
 impl LogState {
     /// The leader epoch that a batch at `base_offset` must have.
     #[inline]
-    pub fn epoch_written_at(&self, base_offset: i64) -> Option<LeaderEpoch> {
+    pub(crate) fn epoch_written_at(&self, base_offset: i64) -> Option<LeaderEpoch> {
         let epochs = self.epochs();
         let begun = epochs.partition_point(|(_, first)| first.get() <= base_offset);
         epochs[..begun].last().map(|(epoch, _)| *epoch)
@@ -125,7 +125,7 @@ impl LogState {
     }
 
     /// Checks that a segment may lack the offsets from `from` up to `until`.
-    pub fn check_gap(&self, from: Offset, until: Offset) -> Result<(), String> {
+    pub(crate) fn check_gap(&self, from: Offset, until: Offset) -> Result<(), String> {
         match until <= from.max(self.gaps().end) {
             true => Ok(()),
             false => Err(missing(from, until)),
@@ -134,7 +134,11 @@ impl LogState {
 
     /// Checks that the log may lack the offsets from `from` up to the segment that begins at
     /// `base`.
-    pub fn check_gap_before_segment(&self, from: Offset, base: Offset) -> Result<(), String> {
+    pub(crate) fn check_gap_before_segment(
+        &self,
+        from: Offset,
+        base: Offset,
+    ) -> Result<(), String> {
         // Retention may have removed the segments before it during the read.
         let is_allowed = base <= from.max(self.gaps().between_segments_end)
             || base <= self.log_start()
@@ -146,7 +150,7 @@ impl LogState {
     }
 
     /// Checks the base offset and leader epoch of a batch whose predecessor ends at `follows`.
-    pub fn check_header(&self, header: &BatchHeader, follows: Offset) -> Result<(), String> {
+    pub(crate) fn check_header(&self, header: &BatchHeader, follows: Offset) -> Result<(), String> {
         let base_offset = header.base_offset.get();
         if base_offset < follows.get() {
             let problem = format!("the batch before it ends at {follows}");

@@ -12,9 +12,9 @@ pub struct CompactionState {
     first_dirty: Cell<Offset>,
     /// A swap is in progress and the files differ from the segment list. No other task may add or
     /// remove closed segments.
-    pub swapping: Cell<bool>,
+    pub(crate) swapping: Cell<bool>,
     /// A move waits for the compaction or the repair that is running.
-    pub is_interrupted: Cell<bool>,
+    pub(crate) is_interrupted: Cell<bool>,
     /// A batch could not be read.
     pub(crate) uncleanable: Cell<bool>,
     /// Expired tombstones and markers stay, because a replica is being copied.
@@ -41,16 +41,16 @@ impl CompactionState {
     }
 
     /// Called after a compaction up to `end`, or a truncation to it.
-    pub fn set_first_dirty(&self, end: Offset) {
+    pub(crate) fn set_first_dirty(&self, end: Offset) {
         self.first_dirty.set(end);
     }
 
-    pub async fn begin(&self) -> Permit {
+    pub(crate) async fn begin(&self) -> Permit {
         self.running.acquire(1).await
     }
 
     /// Like [`CompactionState::begin`], and aborts a running compaction. One caller at a time.
-    pub async fn interrupt(&self) -> Permit {
+    pub(crate) async fn interrupt(&self) -> Permit {
         self.is_interrupted.set(true);
         let permit = self.begin().await;
         self.is_interrupted.set(false);
@@ -59,7 +59,7 @@ impl CompactionState {
 
     /// Waits until this log is not being compacted. Marking the log as deleted aborts its
     /// compaction.
-    pub async fn ended(&self) {
+    pub(crate) async fn ended(&self) {
         drop(self.begin().await);
     }
 

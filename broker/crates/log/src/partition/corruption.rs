@@ -28,12 +28,12 @@ pub struct Corruption {
 
 impl Corruption {
     /// Returns true if the log needs a repair task, which the caller must then start.
-    pub fn claim(&self) -> bool {
+    pub(crate) fn claim(&self) -> bool {
         !self.segments.borrow().is_empty() && !self.is_claimed.replace(true)
     }
 
     /// The segment was repaired, or has left the log.
-    pub fn clear(&self, base: Offset) {
+    pub(crate) fn clear(&self, base: Offset) {
         self.segments.borrow_mut().remove(&base);
         self.certain.update(|it| it.filter(|it| *it != base));
     }
@@ -42,7 +42,7 @@ impl Corruption {
     ///
     /// # Errors
     /// That has happened too often, or the finding is certain. It stays, and is returned.
-    pub fn dismiss(&self, base: Offset) -> Result<(), String> {
+    pub(crate) fn dismiss(&self, base: Offset) -> Result<(), String> {
         self.unconfirmed.update(|count| count.saturating_add(1));
         if (self.unconfirmed.get() >= MAX_UNCONFIRMED || self.certain.get() == Some(base))
             && let Some(finding) = self.segments.borrow().get(&base)
@@ -66,8 +66,7 @@ impl Corruption {
 #[doc(hidden)]
 impl PartitionLog {
     /// Schedules the repair of the segment that `error` names, if the error is corruption.
-    #[doc(hidden)]
-    pub fn report_corruption(&self, error: &ReadError) {
+    pub(crate) fn report_corruption(&self, error: &ReadError) {
         let (ReadError::Corrupt { path, .. } | ReadError::Io { path, .. }) = error else {
             return;
         };
@@ -82,8 +81,7 @@ impl PartitionLog {
 
     /// Schedules a repair for corruption that the batches' own checks may not show, such as a base
     /// offset that has moved within a gap.
-    #[doc(hidden)]
-    pub fn report_certain_corruption(&self, base: Offset, finding: String) {
+    pub(crate) fn report_certain_corruption(&self, base: Offset, finding: String) {
         self.corruption.certain.set(Some(base));
         self.add_finding(base, || finding);
     }

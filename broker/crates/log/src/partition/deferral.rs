@@ -7,7 +7,7 @@ use super::state::LogState;
 use super::{LARGE_APPEND, PartitionLog};
 
 /// What a deferred log must have collected to bypass the journal beside many others.
-pub const MIN_DEFERRED_EXTENT: u64 = 128 << 10;
+pub(crate) const MIN_DEFERRED_EXTENT: u64 = 128 << 10;
 
 impl PartitionLog {
     /// Queues the log for the next journal group, with `bytes` of new data or only a metadata
@@ -52,8 +52,7 @@ impl PartitionLog {
     }
 
     /// Queues the log for the next journal group if it is deferred.
-    #[doc(hidden)]
-    pub fn end_deferral(&self) {
+    pub(crate) fn end_deferral(&self) {
         if let Some(ticket) = self.state().ticket() {
             self.resources.commit_queue.release(ticket);
         }
@@ -61,8 +60,7 @@ impl PartitionLog {
 
     /// Called when a group is written in which deferred bytes bypassed the journal. Their chunks would
     /// otherwise fill the pool, and a shortage of memory ends all deferrals at once.
-    #[doc(hidden)]
-    pub fn deferred_extents_written(&self) {
+    pub(crate) fn deferred_extents_written(&self) {
         self.cache_written();
         // Earlier bytes that went through the journal keep all later chunks out of the cache.
         if self.state().has_unwritten_blocks() {

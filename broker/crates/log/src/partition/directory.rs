@@ -22,13 +22,13 @@ pub const EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 
 /// The topic id in a directory's `partition.metadata`: `None` without that file, empty if it has no
 /// id.
-pub async fn owner_of(storage: &Storage, dir: &Path) -> Result<Option<String>, LogError> {
+pub(crate) async fn owner_of(storage: &Storage, dir: &Path) -> Result<Option<String>, LogError> {
     let part = (dir.join(PARTITION_METADATA), 0, MAX_SMALL_FILE_BYTES);
     let read = storage.read_parts(vec![part]).await.pop();
     owner_in(dir, read.expect("one for each part"))
 }
 
-pub fn owner_in(dir: &Path, metadata: PartRead) -> Result<Option<String>, LogError> {
+pub(crate) fn owner_in(dir: &Path, metadata: PartRead) -> Result<Option<String>, LogError> {
     match metadata {
         Ok((bytes, _)) => {
             let text = String::from_utf8_lossy(&bytes);
@@ -48,7 +48,7 @@ pub fn owner_named_in(metadata: &str) -> &str {
 
 /// Whether the directory is claimed for this topic. Returns `false` if it is unclaimed, and an
 /// error if it is another topic's.
-pub fn is_owned_by(
+pub(crate) fn is_owned_by(
     id: TopicPartition,
     dir: &Path,
     owner: Option<String>,
@@ -69,7 +69,7 @@ pub fn is_owned_by(
     }
 }
 
-pub async fn create(storage: &Storage, dir: &Path) -> Result<(), LogError> {
+pub(crate) async fn create(storage: &Storage, dir: &Path) -> Result<(), LogError> {
     let priority = super::space_priority_of(dir);
     let create = || storage.create_folders(vec![dir.to_owned()]);
     let created = storage.with_space(priority, 0, create).await;
@@ -80,13 +80,13 @@ pub async fn create(storage: &Storage, dir: &Path) -> Result<(), LogError> {
 }
 
 /// The contents of `partition.metadata` for this topic.
-pub fn partition_metadata(topic_id: TopicId) -> String {
+pub(crate) fn partition_metadata(topic_id: TopicId) -> String {
     format!("version: 0\ntopic_id: {topic_id}")
 }
 
 /// Claims an adopted directory. A checkpoint must cover it first: startup treats the segments of a
 /// claimed but unknown directory as leftovers of a crash.
-pub async fn claim_if_free(
+pub(crate) async fn claim_if_free(
     storage: &Storage,
     id: TopicPartition,
     dir: &Path,
@@ -98,7 +98,11 @@ pub async fn claim_if_free(
 }
 
 /// Durably writes the directory's `partition.metadata`.
-pub async fn claim(storage: &Storage, id: TopicPartition, dir: &Path) -> Result<(), LogError> {
+pub(crate) async fn claim(
+    storage: &Storage,
+    id: TopicPartition,
+    dir: &Path,
+) -> Result<(), LogError> {
     let path = dir.join(PARTITION_METADATA);
     let ours = partition_metadata(id.topic_id);
     let priority = super::space_priority_of(dir);
@@ -119,14 +123,14 @@ impl PartitionLog {
 }
 
 /// Removes a deleted partition's directory. The deletion was recorded before.
-pub async fn remove(log: &PartitionLog) -> Result<(), LogError> {
+pub(crate) async fn remove(log: &PartitionLog) -> Result<(), LogError> {
     let _released = release(log).await;
     remove_partition_dir(&log.resources.storage, log.dir(), Some(log)).await
 }
 
 /// Closes the files of a deleted log. Nothing else touches its directory until the result is
 /// dropped.
-pub async fn release(log: &PartitionLog) -> impl Sized {
+pub(crate) async fn release(log: &PartitionLog) -> impl Sized {
     // Wait for a running write-out.
     let permit = log.writing.acquire(1).await;
     log.compaction.ended().await;
@@ -147,7 +151,7 @@ pub async fn release(log: &PartitionLog) -> impl Sized {
 /// Removes the directory of a deleted partition that was never opened, if it is this partition's or
 /// is unclaimed and empty. The latter happens if a full disk prevented writing
 /// `partition.metadata`.
-pub async fn remove_unopened(
+pub(crate) async fn remove_unopened(
     storage: &Storage,
     id: TopicPartition,
     dir: &Path,
@@ -167,7 +171,7 @@ pub async fn remove_unopened(
 }
 
 /// The base offset of the segment that a sidecar file belongs to.
-pub fn sidecar_base(path: &Path) -> Option<Offset> {
+pub(crate) fn sidecar_base(path: &Path) -> Option<Offset> {
     let extension = path.extension()?.to_str()?;
     let accompanies = SIDECAR_EXTENSIONS.contains(&extension);
     let log = accompanies.then(|| path.with_extension("log"))?;
@@ -176,7 +180,7 @@ pub fn sidecar_base(path: &Path) -> Option<Offset> {
 
 /// Removes a directory's files in name order, so that `partition.metadata` goes last, and then the
 /// directory. If the log was open, the space of large files is freed gradually afterwards.
-pub fn remove_partition_dir<'a>(
+pub(crate) fn remove_partition_dir<'a>(
     storage: &'a Storage,
     dir: &'a Path,
     was_open: Option<&'a PartitionLog>,
@@ -219,7 +223,7 @@ pub fn remove_partition_dir<'a>(
 
 /// The last epoch in a `leader-epoch-checkpoint`. Kafka adds one per election, even if the leader
 /// appends nothing.
-pub fn last_epoch_in(text: &str) -> Option<LeaderEpoch> {
+pub(crate) fn last_epoch_in(text: &str) -> Option<LeaderEpoch> {
     let (epoch, _) = text.lines().skip(2).last()?.split_once(' ')?;
     LeaderEpoch::try_from(epoch.parse::<i32>().ok()?).ok()
 }

@@ -23,7 +23,7 @@ fn path(dir: &Path) -> PathBuf {
 
 /// Reads the offset, raised to `log_start`. Returns `None` if it is beyond `closed_end`, the end of
 /// the closed segments.
-pub async fn read(
+pub(crate) async fn read(
     storage: &Storage,
     dir: &Path,
     log_start: Offset,
@@ -34,7 +34,7 @@ pub async fn read(
 }
 
 /// Whether the file has version 0, so that transactions below its offset may be uncompacted.
-pub async fn leaves_transactions_out(storage: &Storage, dir: &Path) -> bool {
+pub(crate) async fn leaves_transactions_out(storage: &Storage, dir: &Path) -> bool {
     let found = load(storage, dir).await;
     found.is_some_and(|(_, with_transactions)| !with_transactions)
 }
@@ -45,7 +45,7 @@ async fn load(storage: &Storage, dir: &Path) -> Option<(Offset, bool)> {
 }
 
 /// Durably writes the offset, and whether transactions below it were compacted.
-pub async fn write(
+pub(crate) async fn write(
     storage: &Storage,
     dir: &Path,
     offset: Offset,

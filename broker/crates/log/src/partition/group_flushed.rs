@@ -7,8 +7,7 @@ use super::state::JournalPosition;
 
 impl PartitionLog {
     /// Called when the journal has been written up to `to`.
-    #[doc(hidden)]
-    pub fn group_written(&self, to: &JournalPosition) {
+    pub(crate) fn group_written(&self, to: &JournalPosition) {
         let mut state = self.state_mut();
         state.group_written(to);
         let is_announced = state.durability() == Durability::Written;
@@ -24,8 +23,7 @@ impl PartitionLog {
     }
 
     /// Called when the journal has been fsynced up to `to`.
-    #[doc(hidden)]
-    pub fn group_flushed(&self, to: &JournalPosition) {
+    pub(crate) fn group_flushed(&self, to: &JournalPosition) {
         let mut state = self.state_mut();
         let flushed_end = state.end_at(Durability::Sync);
         let is_awaited = self.awaits_flush_from(&state, flushed_end);

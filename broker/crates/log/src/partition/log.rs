@@ -33,8 +33,7 @@ use crate::{LogConfig, LogFailure};
 #[repr(C)]
 pub struct PartitionLog {
     // Every pass reads some of these.
-    #[doc(hidden)]
-    pub resources: Rc<Resources>,
+    pub(crate) resources: Rc<Resources>,
     /// See [`PartitionLog::on_change`].
     change_hook: Cell<Option<Weak<dyn TurnHook>>>,
     /// See [`PartitionLog::request_fsync`].
@@ -47,8 +46,7 @@ pub struct PartitionLog {
     /// Whether `flush_deadline` is set.
     has_flush_deadline: Cell<bool>,
     /// See [`PartitionLog::set_catching_up`].
-    #[doc(hidden)]
-    pub is_catching_up: Cell<bool>,
+    pub(crate) is_catching_up: Cell<bool>,
     /// See [`PartitionLog::set_being_added`].
     pub(super) is_being_added: Cell<bool>,
 
@@ -56,32 +54,27 @@ pub struct PartitionLog {
     /// For the commit queue and the cache.
     pub(super) this: Weak<PartitionLog>,
     id: TopicPartition,
-    #[doc(hidden)]
-    pub read_sizes: ReadSizes,
+    pub(crate) read_sizes: ReadSizes,
     pub(super) timed_append: Cell<Option<TimedAppend>>,
     state: RefCell<LogState>,
 
     // The others are seldom read.
     dir: PathBuf,
-    #[doc(hidden)]
-    pub shard_segments: Rc<Segments>,
+    pub(crate) shard_segments: Rc<Segments>,
     /// The shard's open logs, including this one.
-    #[doc(hidden)]
-    pub open_logs: Weak<OpenLogs>,
+    pub(crate) open_logs: Weak<OpenLogs>,
     pub(super) consumers: RefCell<ConsumerPositions>,
     changed: Notify,
     /// When `flush.ms` ends for data that is in no journal group yet.
     flush_deadline: Cell<Option<Instant>>,
     /// Held while this partition's bytes are written out.
-    #[doc(hidden)]
-    pub writing: Semaphore,
+    pub(crate) writing: Semaphore,
     /// Wakes a write-out that waits for a bypass write in flight.
     pub(super) bypasses: Notify,
     pub(crate) read_aheads: ReadAheads,
     pub(super) catch_up: CatchUp,
     /// Held while the segment list is changed, except by appends.
-    #[doc(hidden)]
-    pub segments_lock: Semaphore,
+    pub(crate) segments_lock: Semaphore,
     /// See [`PartitionLog::lock_txn_indexes`].
     pub(super) txn_index_lock: Semaphore,
     #[doc(hidden)]
@@ -98,8 +91,7 @@ const _: () =
 
 impl PartitionLog {
     /// `first_dirty` is the offset below which the log is compacted.
-    #[doc(hidden)]
-    pub fn new(
+    pub(crate) fn new(
         resources: &Rc<Resources>,
         shard_segments: &Rc<Segments>,
         open_logs: &Rc<OpenLogs>,
@@ -183,16 +175,14 @@ impl PartitionLog {
     }
 
     /// Never held across an `.await`.
-    #[doc(hidden)]
     #[inline]
-    pub fn state(&self) -> Ref<'_, LogState> {
+    pub(crate) fn state(&self) -> Ref<'_, LogState> {
         self.state.borrow()
     }
 
     /// Never held across an `.await`.
-    #[doc(hidden)]
     #[inline]
-    pub fn state_mut(&self) -> RefMut<'_, LogState> {
+    pub(crate) fn state_mut(&self) -> RefMut<'_, LogState> {
         self.state.borrow_mut()
     }
 
@@ -236,9 +226,8 @@ impl PartitionLog {
         self.change_hook.set(Some(hook));
     }
 
-    #[doc(hidden)]
     #[inline]
-    pub fn notify_changed(&self) {
+    pub(crate) fn notify_changed(&self) {
         let hook = self.change_hook.take();
         let upgraded = hook.as_ref().and_then(Weak::upgrade);
         self.change_hook.set(hook);
@@ -252,8 +241,7 @@ impl PartitionLog {
     }
 
     /// Wakes all waiters after the shard's logs have stopped.
-    #[doc(hidden)]
-    pub fn wake_all(&self) {
+    pub(crate) fn wake_all(&self) {
         self.notify_changed();
         self.bypasses.notify_waiters();
     }
@@ -263,12 +251,6 @@ impl PartitionLog {
         let state = self.state();
         let segments = state.segments().values();
         segments.map(|segment| segment.size()).sum()
-    }
-
-    /// The latest leader epoch.
-    #[doc(hidden)]
-    pub fn latest_epoch(&self) -> Option<corelog_protocol::LeaderEpoch> {
-        self.state().epochs().last().map(|(epoch, _)| *epoch)
     }
 
     /// Calls `look` with the log's producer state.
@@ -311,9 +293,8 @@ impl PartitionLog {
 
     /// Passes the deadline on to the group that is taking data, since the journal's timer covers
     /// only the groups up to the next.
-    #[doc(hidden)]
     #[inline]
-    pub fn apply_flush_deadline(&self, log_end: Offset, takes_all: bool) {
+    pub(crate) fn apply_flush_deadline(&self, log_end: Offset, takes_all: bool) {
         if !self.has_flush_deadline.take() {
             return;
         }
@@ -327,9 +308,8 @@ impl PartitionLog {
 
     /// Whether data at or after `offset` requires an fsync. A requested fsync may span several
     /// groups.
-    #[doc(hidden)]
     #[inline]
-    pub fn awaits_flush_from(&self, state: &LogState, offset: Offset) -> bool {
+    pub(crate) fn awaits_flush_from(&self, state: &LogState, offset: Offset) -> bool {
         state.awaits_flush_from(offset) || offset < self.fsync_requested_until.get()
     }
 
@@ -351,16 +331,14 @@ impl PartitionLog {
     }
 
     /// Like [`flush`](Self::flush), but waits for no later appends.
-    #[doc(hidden)]
-    pub async fn flush_appended(&self) -> Result<(), LogFailure> {
+    pub(crate) async fn flush_appended(&self) -> Result<(), LogFailure> {
         let end = self.log_end_offset();
         self.flush_until(|state| !self.is_open() || state.journaled().end_offset() >= end)
             .await
     }
 
     /// Like [`flush`](Self::flush), but waits for no further entries once `is_journaled` holds.
-    #[doc(hidden)]
-    pub async fn flush_until(
+    pub(crate) async fn flush_until(
         &self,
         is_journaled: impl Fn(&LogState) -> bool,
     ) -> Result<(), LogFailure> {
@@ -373,34 +351,23 @@ impl PartitionLog {
         commit_queue.flush_through(last_group).await
     }
 
-    #[doc(hidden)]
-    pub fn mark_deleted(&self) {
+    pub(crate) fn mark_deleted(&self) {
         self.state_mut().delete();
         self.notify_changed();
     }
 
     /// Called when the bypass write of these chunks has completed or failed.
-    #[doc(hidden)]
     #[inline]
-    pub fn bypass_ended(&self, cursors: &Range<u64>, is_written: bool) {
+    pub(crate) fn bypass_ended(&self, cursors: &Range<u64>, is_written: bool) {
         self.state_mut().bypass_ended(cursors, is_written);
         self.bypasses.notify_waiters();
     }
 
-    /// Bytes of this log's tail and cache.
-    #[doc(hidden)]
-    pub fn memory_bytes(&self) -> usize {
-        let state = self.state();
-        state.tail().cached_bytes() + state.tail().uncached_bytes()
-    }
-
-    #[doc(hidden)]
-    pub fn active_segment(&self) -> Rc<Segment> {
+    pub(crate) fn active_segment(&self) -> Rc<Segment> {
         Rc::clone(self.state().active())
     }
 
-    #[doc(hidden)]
-    pub async fn close_files(&self) {
+    pub(crate) async fn close_files(&self) {
         let segments: Vec<_> = self.state().segments().values().cloned().collect();
         for segment in segments {
             if let Err(error) = segment.close().await {

@@ -41,12 +41,12 @@ pub struct Gaps {
 
 impl Gaps {
     /// Allows gaps within segments below `end`.
-    pub fn allow_within_segments(&mut self, end: Offset) {
+    pub(crate) fn allow_within_segments(&mut self, end: Offset) {
         self.end = self.end.max(end);
     }
 
     /// Allows gaps within and between segments below `end`.
-    pub fn allow_anywhere(&mut self, end: Offset) {
+    pub(crate) fn allow_anywhere(&mut self, end: Offset) {
         self.allow_within_segments(end);
         self.between_segments_end = self.between_segments_end.max(end);
     }
@@ -57,7 +57,7 @@ const NONE: u32 = u32::MAX;
 
 impl Manifest {
     /// The manifest of a log that ends at `position` in the segment with base offset `active`.
-    pub fn of(
+    pub(crate) fn of(
         segments: &BTreeMap<Offset, Rc<Segment>>,
         (active, position): (Offset, u64),
         gaps: Gaps,
@@ -75,7 +75,7 @@ impl Manifest {
         }
     }
 
-    pub fn put(manifest: Option<&Manifest>, bytes: &mut Vec<u8>) {
+    pub(crate) fn put(manifest: Option<&Manifest>, bytes: &mut Vec<u8>) {
         let Some(Manifest {
             segments,
             gaps,
@@ -98,7 +98,7 @@ impl Manifest {
     }
 
     /// Reads what [`Manifest::put`] wrote. The outer `None` means that the bytes end too early.
-    pub fn take(fields: &mut FieldReader<'_>) -> Option<Option<Manifest>> {
+    pub(crate) fn take(fields: &mut FieldReader<'_>) -> Option<Option<Manifest>> {
         let count = fields.u32()?;
         if count == NONE {
             return Some(None);

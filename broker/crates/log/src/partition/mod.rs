@@ -14,9 +14,9 @@ mod completeness;
 mod consumer_positions;
 mod corruption;
 mod deferral;
-pub mod directory;
+pub(crate) mod directory;
 mod disk_read;
-pub mod first_dirty;
+pub(crate) mod first_dirty;
 mod follower_append;
 mod group_flushed;
 mod largest_tails;
@@ -39,26 +39,30 @@ mod tail;
 mod transactions;
 mod write_out;
 
-pub use allocation::space_priority_of;
+pub(crate) use allocation::space_priority_of;
 pub use append::AppendInfo;
-pub use catch_up::CATCH_UP_FACTOR;
-pub use checks::{BatchPrefix, PEEK_BYTES, check_in_range};
+pub(crate) use catch_up::CATCH_UP_FACTOR;
+pub(crate) use checks::{BatchPrefix, PEEK_BYTES, check_in_range};
 pub use completeness::{LOST_OFFSETS, Provenance};
-pub use deferral::MIN_DEFERRED_EXTENT;
-pub use disk_read::{Bounds, DiskRead, ReadPurpose, SegmentRead};
+pub(crate) use deferral::MIN_DEFERRED_EXTENT;
+pub(crate) use disk_read::{Bounds, DiskRead, ReadPurpose, SegmentRead};
 pub use log::PartitionLog;
-pub use manifest::{Gaps, ListedSegment, Manifest};
+pub(crate) use manifest::{Gaps, ListedSegment, Manifest};
 pub use offset_ranges::OffsetRanges;
-pub use open_logs::OpenLogs;
-pub use producer_bound::active_since;
-pub use read_sizes::read_ahead_step;
+pub(crate) use open_logs::OpenLogs;
+pub(crate) use producer_bound::active_since;
+pub(crate) use read_sizes::read_ahead_step;
 pub use rearrange::SegmentOverview;
 pub use reservation::AppendReservation;
 pub use retention::{LogExtent, Retained, RetentionRules};
 pub use revocable::RevocableBatches;
 pub use start::{PartitionStart, Redundancy};
-pub use state::{JournalPosition, LoadedLog, LogSnapshot, LogState, WriteOutMode};
-pub(crate) use state::{TruncationLocation, TruncationPoint};
-pub use tail::{BatchLocation, Chunk, LARGE_APPEND, MAX_CHUNK_BYTES, Tail, TailHint};
-pub use transactions::write_txn_indexes;
-pub use write_out::write_out_large_tails;
+pub(crate) use state::{
+    JournalPosition, LoadedLog, LogSnapshot, LogState, TruncationLocation, TruncationPoint,
+    WriteOutMode,
+};
+#[cfg(test)]
+pub(crate) use tail::BatchLocation;
+pub(crate) use tail::{Chunk, LARGE_APPEND, MAX_CHUNK_BYTES, Tail, TailHint};
+pub(crate) use transactions::write_txn_indexes;
+pub(crate) use write_out::write_out_large_tails;

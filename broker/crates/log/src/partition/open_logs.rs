@@ -10,29 +10,29 @@ use corelog_types::TopicPartition;
 use super::{PartitionLog, PartitionStart};
 
 #[derive(Default)]
-pub struct OpenLogs {
+pub(crate) struct OpenLogs {
     open: RefCell<BTreeMap<TopicPartition, Rc<PartitionLog>>>,
     /// Partitions removed during this run, with the state that checkpoints record for them.
     removed_logs: RefCell<BTreeMap<TopicPartition, PartitionStart>>,
     /// Notified when an open log may need a repair task.
-    pub corruption_found: Notify,
+    pub(crate) corruption_found: Notify,
 }
 
 impl OpenLogs {
-    pub fn get(&self, id: TopicPartition) -> Option<Rc<PartitionLog>> {
+    pub(crate) fn get(&self, id: TopicPartition) -> Option<Rc<PartitionLog>> {
         self.open.borrow().get(&id).cloned()
     }
 
     /// All open logs, ordered by id.
-    pub fn all(&self) -> Vec<Rc<PartitionLog>> {
+    pub(crate) fn all(&self) -> Vec<Rc<PartitionLog>> {
         self.open.borrow().values().cloned().collect()
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.open.borrow().len()
     }
 
-    pub fn insert(&self, log: &Rc<PartitionLog>) {
+    pub(crate) fn insert(&self, log: &Rc<PartitionLog>) {
         if let Some(removed) = self.removed_logs.borrow_mut().remove(&log.id()) {
             log.state_mut().follow_group(removed.applied_sequence);
         }
@@ -44,7 +44,7 @@ impl OpenLogs {
         }
     }
 
-    pub fn remove(&self, id: TopicPartition) -> Option<Rc<PartitionLog>> {
+    pub(crate) fn remove(&self, id: TopicPartition) -> Option<Rc<PartitionLog>> {
         let log = self.open.borrow_mut().remove(&id)?;
         log.is_open.set(false);
         log.leave_cache();
@@ -56,7 +56,7 @@ impl OpenLogs {
     /// Removes the log of a partition that may be assigned here again; checkpoints record it as
     /// empty. No group after `last_group` may have entries for it, or be named by its copies in the
     /// ring.
-    pub fn give_up(&self, id: TopicPartition, last_group: u64) -> Option<Rc<PartitionLog>> {
+    pub(crate) fn give_up(&self, id: TopicPartition, last_group: u64) -> Option<Rc<PartitionLog>> {
         let empty = PartitionStart {
             applied_sequence: last_group,
             ..PartitionStart::empty()
@@ -67,7 +67,7 @@ impl OpenLogs {
 
     /// Removes a log whose files must be kept. Checkpoints repeat its last state until
     /// [`Self::give_up`] is called.
-    pub fn detach(&self, id: TopicPartition) -> Option<Rc<PartitionLog>> {
+    pub(crate) fn detach(&self, id: TopicPartition) -> Option<Rc<PartitionLog>> {
         let log = self.remove(id)?;
         let mut start = log.state().checkpointed().clone();
         start.high_watermark = log.high_watermark().min(start.next_offset);
@@ -76,13 +76,13 @@ impl OpenLogs {
     }
 
     /// What checkpoints record for a partition whose log is not open, if anything.
-    pub fn removed(&self, id: TopicPartition) -> Option<PartitionStart> {
+    pub(crate) fn removed(&self, id: TopicPartition) -> Option<PartitionStart> {
         self.removed_logs.borrow().get(&id).cloned()
     }
 
     /// Sets what checkpoints record for a partition that moves between shards. They omit one
     /// without a state.
-    pub fn set_removed(&self, id: TopicPartition, start: Option<PartitionStart>) {
+    pub(crate) fn set_removed(&self, id: TopicPartition, start: Option<PartitionStart>) {
         assert!(self.get(id).is_none(), "a log is closed while it moves");
         let mut removed = self.removed_logs.borrow_mut();
         match start {
@@ -93,12 +93,12 @@ impl OpenLogs {
 
     /// The checkpoint entries of removed logs. They override the stale entries in
     /// `start.checkpoint`.
-    pub fn removed_logs(&self) -> Vec<(TopicPartition, PartitionStart)> {
+    pub(crate) fn removed_logs(&self) -> Vec<(TopicPartition, PartitionStart)> {
         self.removed_logs.borrow().clone().into_iter().collect()
     }
 
     /// Removes and returns all open logs.
-    pub fn take(&self) -> Vec<Rc<PartitionLog>> {
+    pub(crate) fn take(&self) -> Vec<Rc<PartitionLog>> {
         let logs = self.open.take().into_values();
         logs.inspect(|log| log.is_open.set(false)).collect()
     }

@@ -49,8 +49,7 @@ impl OpenLogs {
 
 impl PartitionLog {
     /// Counts `more` new producers and enforces the limit. No log's state may be borrowed.
-    #[doc(hidden)]
-    pub fn record_new_producers(&self, more: usize) {
+    pub(crate) fn record_new_producers(&self, more: usize) {
         let count = &self.resources.producers;
         count.add(more);
         if count.may_exceed_bound()
@@ -69,7 +68,7 @@ impl PartitionLog {
 }
 
 /// Producers last active before the returned time have expired.
-pub fn active_since(expiration: Duration) -> i64 {
+pub(crate) fn active_since(expiration: Duration) -> i64 {
     let expiration = i64::try_from(expiration.as_millis()).unwrap_or(i64::MAX);
     expiry_millis().saturating_sub(expiration)
 }

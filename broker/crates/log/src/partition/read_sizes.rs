@@ -9,21 +9,21 @@ const LARGEST_STEP: usize = 512 << 10;
 
 /// Fits a log's disk reads to the size of its batches.
 #[derive(Default)]
-pub struct ReadSizes {
+pub(crate) struct ReadSizes {
     /// The size of the last batch appended or read, as an estimate for its neighbours.
     batch_bytes: Cell<usize>,
 }
 
 impl ReadSizes {
     #[inline]
-    pub fn note_batch(&self, bytes: usize) {
+    pub(crate) fn note_batch(&self, bytes: usize) {
         self.batch_bytes.set(bytes);
     }
 
     /// The read size: at least `window`, and likely to hold a whole batch, since a smaller read is
     /// wasted.
     #[inline]
-    pub fn window(&self, window: usize) -> usize {
+    pub(crate) fn window(&self, window: usize) -> usize {
         let batch = self.batch_bytes.get();
         window.max(batch + batch / 16 + BLOCK)
     }
@@ -36,6 +36,6 @@ impl ReadSizes {
 }
 
 /// Bytes of one read ahead, for a reader that takes `window` at a time.
-pub fn read_ahead_step(window: usize) -> usize {
+pub(crate) fn read_ahead_step(window: usize) -> usize {
     window.min(LARGEST_STEP)
 }

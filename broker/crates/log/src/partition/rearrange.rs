@@ -161,8 +161,7 @@ impl PartitionLog {
 
     /// Schedules the deletion of closed segments that are below the log start offset and not needed
     /// for recovery.
-    #[doc(hidden)]
-    pub fn retire_below_log_start(&self) {
+    pub(crate) fn retire_below_log_start(&self) {
         if self.state().is_deleted() {
             return;
         }

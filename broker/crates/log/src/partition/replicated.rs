@@ -21,8 +21,7 @@ impl PartitionLog {
     }
 
     /// The path and the contents of the log's `leader-epoch-checkpoint`.
-    #[doc(hidden)]
-    pub fn epochs_file(&self) -> (PathBuf, Vec<u8>) {
+    pub(crate) fn epochs_file(&self) -> (PathBuf, Vec<u8>) {
         let text = self.with_epochs(encode_epochs);
         (self.dir().join(EPOCH_CHECKPOINT), text.into_bytes())
     }

@@ -22,7 +22,6 @@ pub struct RetentionRules {
     pub max_bytes: Option<u64>,
 }
 
-#[doc(hidden)]
 impl From<&TopicConfig> for RetentionRules {
     fn from(topic: &TopicConfig) -> RetentionRules {
         RetentionRules {

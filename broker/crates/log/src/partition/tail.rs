@@ -33,15 +33,15 @@ use crate::canary::{Canary, is_planted};
 use crate::options::LogOptions;
 use crate::resources::CacheEntry;
 use crate::segments::Segment;
-pub use lookup::TailHint;
+pub(crate) use lookup::TailHint;
 
 /// The chunk size for small appends, which share chunks.
 const SMALL_CHUNK: usize = 16 << 10;
 const _: () = assert!(SMALL_CHUNK.is_multiple_of(BLOCK));
 /// Appends of at least this size get exactly sized chunks, which may bypass the journal even without
 /// a backlog.
-pub const LARGE_APPEND: usize = 32 << 10;
-pub const MAX_CHUNK_BYTES: usize = 1 << 20;
+pub(crate) const LARGE_APPEND: usize = 32 << 10;
+pub(crate) const MAX_CHUNK_BYTES: usize = 1 << 20;
 const _: () = assert!(MAX_CHUNK_BYTES.is_multiple_of(BLOCK));
 
 impl LogOptions {
@@ -55,21 +55,21 @@ impl LogOptions {
 
 /// A buffer that maps to a contiguous range of one segment file.
 #[repr(align(64))]
-pub struct Chunk {
+pub(crate) struct Chunk {
     buffer: AppendBuffer,
     /// The buffer's length, up to `limit`. Kept here so that a lookup follows no pointer.
     len: usize,
-    pub segment: Rc<Segment>,
+    pub(crate) segment: Rc<Segment>,
     /// Where the chunk's first byte lies in the segment; a multiple of the block size.
-    pub position: u64,
+    pub(crate) position: u64,
     /// The cursor of the chunk's first byte.
-    pub start: u64,
+    pub(crate) start: u64,
     /// The nominal size: the buffer's capacity, or the whole blocks of an append reservation.
     size: u32,
     /// The maximum length: `size`, or less if the chunk was closed early or truncated.
     limit: usize,
     /// Bytes from the start that the segment file holds.
-    pub written_out: usize,
+    pub(crate) written_out: usize,
     /// A bypass write of the whole chunk is in flight.
     pub(crate) write_in_flight: bool,
 }
@@ -82,11 +82,11 @@ fn nominal_size(bytes: usize) -> u32 {
 
 /// The memory that an append needs.
 #[derive(Debug, PartialEq, Eq)]
-pub struct MemoryPlan {
+pub(crate) struct MemoryPlan {
     /// The first new chunk takes the place of the last one, whose bytes move to its front.
-    pub replaces_last: bool,
+    pub(crate) replaces_last: bool,
     /// Capacities of the new chunks, in order.
-    pub sizes: Vec<usize>,
+    pub(crate) sizes: Vec<usize>,
 }
 
 impl MemoryPlan {
@@ -100,7 +100,12 @@ impl MemoryPlan {
 }
 
 impl Chunk {
-    pub fn new(buffer: AppendBuffer, segment: Rc<Segment>, position: u64, start: u64) -> Chunk {
+    pub(crate) fn new(
+        buffer: AppendBuffer,
+        segment: Rc<Segment>,
+        position: u64,
+        start: u64,
+    ) -> Chunk {
         assert!(position.is_multiple_of(BLOCK as u64));
         let limit = buffer.capacity().max(BLOCK);
         Chunk {
@@ -117,12 +122,12 @@ impl Chunk {
     }
 
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
     #[inline]
-    pub fn end(&self) -> u64 {
+    pub(crate) fn end(&self) -> u64 {
         self.start + self.len() as u64
     }
 
@@ -132,18 +137,18 @@ impl Chunk {
     }
 
     #[inline]
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.spare_capacity() == 0
     }
 
     /// Whether the chunk is filled to its nominal size, so that it can be written in place.
     #[inline]
-    pub fn has_nominal_size(&self) -> bool {
+    pub(crate) fn has_nominal_size(&self) -> bool {
         self.len() == self.size as usize
     }
 
     #[inline]
-    pub fn capacity(&self) -> usize {
+    pub(crate) fn capacity(&self) -> usize {
         self.buffer.capacity()
     }
 
@@ -153,7 +158,7 @@ impl Chunk {
     }
 
     #[inline]
-    pub fn slice(&self, from: usize, to: usize) -> BufferSlice {
+    pub(crate) fn slice(&self, from: usize, to: usize) -> BufferSlice {
         self.buffer.slice(from..to)
     }
 
@@ -205,25 +210,25 @@ impl Chunk {
 
 /// A batch whose bytes are in the tail.
 #[derive(Debug, Clone, Copy)]
-pub struct BatchLocation {
-    pub base_offset: Offset,
-    pub next_offset: Offset,
+pub(crate) struct BatchLocation {
+    pub(crate) base_offset: Offset,
+    pub(crate) next_offset: Offset,
     /// The cursor of its first byte.
-    pub start: u64,
-    pub length: u32,
+    pub(crate) start: u64,
+    pub(crate) length: u32,
     /// The size of the offset gap before the batch.
-    pub gap: u32,
+    pub(crate) gap: u32,
 }
 
 impl BatchLocation {
     /// The log end offset before this batch. A fetch from within the gap returns this batch.
     #[inline]
-    pub fn previous_end_offset(&self) -> Offset {
+    pub(crate) fn previous_end_offset(&self) -> Offset {
         Offset::new(self.base_offset.get() - i64::from(self.gap))
     }
 
     #[inline]
-    pub fn end(&self) -> u64 {
+    pub(crate) fn end(&self) -> u64 {
         self.start + u64::from(self.length)
     }
 }
@@ -231,24 +236,24 @@ impl BatchLocation {
 /// A partition's tail.
 #[derive(Default)]
 #[repr(C)]
-pub struct Tail {
+pub(crate) struct Tail {
     /// The cursor after the last byte.
     end: u64,
     /// How many chunks and batches have left the front. See [`TailHint`].
     evicted: TailHint,
-    pub chunks: VecDeque<Chunk>,
-    pub batches: VecDeque<BatchLocation>,
+    pub(crate) chunks: VecDeque<Chunk>,
+    pub(crate) batches: VecDeque<BatchLocation>,
     /// One for each of the first chunks, which may be evicted.
     cached: VecDeque<CacheEntry>,
     /// The capacity of these chunks.
     cached_bytes: usize,
     #[cfg(debug_assertions)]
-    pub searches: std::cell::Cell<u64>,
+    pub(crate) searches: std::cell::Cell<u64>,
 }
 
 impl Tail {
     #[inline]
-    pub fn end(&self) -> u64 {
+    pub(crate) fn end(&self) -> u64 {
         self.end
     }
 
@@ -267,7 +272,7 @@ impl Tail {
     }
 
     /// Plans the new chunks that `length` more bytes need.
-    pub fn plan(&mut self, length: usize, largest_chunk: usize) -> MemoryPlan {
+    pub(crate) fn plan(&mut self, length: usize, largest_chunk: usize) -> MemoryPlan {
         let mut left = length;
         let mut replaces_last = false;
         let was_idle = self.chunks.back().is_none_or(Chunk::is_compact);
@@ -307,7 +312,7 @@ impl Tail {
     }
 
     /// Adds empty chunks that continue `segment` after its last byte, as planned.
-    pub fn add_chunks(
+    pub(crate) fn add_chunks(
         &mut self,
         replaces_last: bool,
         buffers: Vec<AppendBuffer>,
@@ -396,7 +401,7 @@ impl Tail {
 
     /// Closes the last chunk after its whole blocks, so that it can be written in place. The rest
     /// moves to a compact chunk.
-    pub fn split_partial_block(&mut self) {
+    pub(crate) fn split_partial_block(&mut self) {
         let is_splittable = |it: &&mut Chunk| {
             !it.is_full() && it.len() > 0 && it.capacity() > BLOCK && it.written_out == 0
         };
@@ -417,14 +422,14 @@ impl Tail {
     }
 
     /// The last segment takes no more bytes.
-    pub fn close_segment(&mut self) {
+    pub(crate) fn close_segment(&mut self) {
         if let Some(last) = self.chunks.back_mut() {
             last.limit = last.len();
         }
     }
 
     /// Initializes the tail of a newly opened log with its partial last block.
-    pub fn restore(&mut self, mut chunk: Chunk, bytes: &[u8]) {
+    pub(crate) fn restore(&mut self, mut chunk: Chunk, bytes: &[u8]) {
         assert!(self.chunks.is_empty());
         chunk.fill_from_disk(bytes);
         self.end = chunk.end();
@@ -433,7 +438,7 @@ impl Tail {
 
     /// Truncates the tail at `cursor`, a batch boundary. The new partial last block is copied to
     /// `trailing_block`.
-    pub fn truncate_to(&mut self, cursor: u64, trailing_block: AppendBuffer) {
+    pub(crate) fn truncate_to(&mut self, cursor: u64, trailing_block: AppendBuffer) {
         let index = self.chunk_at(cursor).expect("a batch in the tail");
         self.uncache_from(index);
         let chunk = &self.chunks[index];
@@ -485,7 +490,7 @@ impl Tail {
 
     /// Registers the next batch, before its bytes are copied.
     #[inline]
-    pub fn begin_batch(&mut self, batch: BatchLocation) {
+    pub(crate) fn begin_batch(&mut self, batch: BatchLocation) {
         debug_assert_eq!(
             batch.start,
             self.next_batch_start(),
@@ -496,7 +501,7 @@ impl Tail {
 
     /// Copies `bytes` after the last byte, into chunks that were planned and added before.
     #[inline(always)]
-    pub fn write(&mut self, bytes: &[u8]) {
+    pub(crate) fn write(&mut self, bytes: &[u8]) {
         self.end += bytes.len() as u64;
         // Once the last chunk has bytes, the others are full.
         if let Some(last) = self.chunks.back_mut().filter(|last| last.len() > 0) {
@@ -547,7 +552,7 @@ impl Tail {
     }
 
     /// Marks the bytes between two cursors as written to their segment.
-    pub fn written_out(&mut self, from: u64, to: u64) {
+    pub(crate) fn written_out(&mut self, from: u64, to: u64) {
         for chunk in self.chunks.range_mut(self.cached.len()..) {
             if chunk.start < to && chunk.end() > from {
                 let reached = usize::try_from(to - chunk.start).unwrap_or(usize::MAX);
@@ -557,7 +562,7 @@ impl Tail {
     }
 
     /// Bytes below `cursor` that are in memory and not in a segment.
-    pub fn dirty_bytes(&self, cursor: u64) -> u64 {
+    pub(crate) fn dirty_bytes(&self, cursor: u64) -> u64 {
         self.uncached()
             .map(|chunk| {
                 cursor
@@ -565,5 +570,10 @@ impl Tail {
                     .saturating_sub(chunk.start + chunk.written_out as u64)
             })
             .sum()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.cached_bytes() + self.uncached_bytes()
     }
 }

@@ -46,8 +46,7 @@ impl PartitionLog {
 
     /// Locks the log's transaction index files. The holder must wait for nothing but disk I/O,
     /// because a checkpoint may be waiting for the lock.
-    #[doc(hidden)]
-    pub async fn lock_txn_indexes(&self) -> Permit {
+    pub(crate) async fn lock_txn_indexes(&self) -> Permit {
         self.txn_index_lock.acquire(1).await
     }
 }
@@ -57,7 +56,7 @@ impl PartitionLog {
 ///
 /// A full disk is not an error, because the checkpoint is needed to free space. The entries stay in
 /// memory, and startup rebuilds any index that does not match the checkpoint.
-pub fn write_txn_indexes<'a>(
+pub(crate) fn write_txn_indexes<'a>(
     logs: &'a [(&PartitionLog, Offset)],
 ) -> LocalBoxFuture<'a, Result<(), LogFailure>> {
     Box::pin(async move {

@@ -30,7 +30,7 @@ const MIN_PACED_BYTES: usize = 32 << 10;
 const BACKUP_LINGER: Duration = Duration::from_millis(100);
 
 /// Writes out queued logs and reclaims memory, until the logs stop.
-pub fn write_out_large_tails(
+pub(crate) fn write_out_large_tails(
     resources: Rc<Resources>,
     logs: Rc<OpenLogs>,
 ) -> LocalBoxFuture<'static, ()> {
@@ -124,8 +124,7 @@ fn checkpoint_for_memory(resources: &Resources, running: usize) {
 
 impl PartitionLog {
     /// Writes journaled data to the segments, without fsync. Returns the snapshot for a checkpoint.
-    #[doc(hidden)]
-    pub fn write_out(
+    pub(crate) fn write_out(
         self: &Rc<Self>,
         mode: WriteOutMode,
     ) -> LocalBoxFuture<'_, Result<LogSnapshot, LogFailure>> {

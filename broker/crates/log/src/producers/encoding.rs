@@ -7,9 +7,11 @@ use super::producer::NONE;
 use super::{Producer, REMEMBERED_RUNS, SequenceRange};
 
 /// Producer id, last activity, epoch, count of runs.
-pub const PRODUCER_BYTES: usize = 19;
+#[cfg(test)]
+pub(crate) const PRODUCER_BYTES: usize = 19;
 /// Base offset, append time, base sequence, last offset delta.
-pub const RUN_BYTES: usize = 24;
+#[cfg(test)]
+pub(crate) const RUN_BYTES: usize = 24;
 
 /// Set in the count of runs: the first offset of an open transaction and a coordinator's epoch
 /// follow it.

@@ -13,7 +13,7 @@ use corelog_protocol::{
 use super::Producers;
 
 /// The bytes of two producers, one of whose batches the leader stamped.
-pub fn example_producers() -> Bytes {
+pub(crate) fn example_producers() -> Bytes {
     let mut producers = Producers::default();
     apply_batch(&mut producers, (7, 2, 40, 3), 120, 1_700_000_000_000);
     apply_batch(&mut producers, (7, 2, 43, 1), 130, 1_700_000_000_500);

@@ -34,14 +34,18 @@ use corelog_protocol::{Offset, ProducerEpoch, ProducerId};
 
 use crate::canary::{Canary, is_planted};
 use crate::transactions::{Aborted, Ended, OpenTransactions, ending};
-pub use encoding::{PRODUCER_BYTES, RUN_BYTES, is_coherent};
-pub use examples::{example_producers, example_producers_in_transactions};
+pub use encoding::is_coherent;
+#[cfg(test)]
+pub(crate) use encoding::{PRODUCER_BYTES, RUN_BYTES};
+#[cfg(test)]
+pub(crate) use examples::example_producers;
+pub use examples::example_producers_in_transactions;
 pub use producer::Producer;
 use producer::Pushed;
 pub use run::SequenceRange;
 
 /// Runs kept per producer. Clients rely on this when they have five requests in flight.
-pub const REMEMBERED_RUNS: usize = 5;
+pub(crate) const REMEMBERED_RUNS: usize = 5;
 
 /// The batches of a producer that Kafka's protocol lets it retry.
 pub(crate) const REMEMBERED_BATCHES: usize = 5;
@@ -73,11 +77,11 @@ enum PreviousState {
 /// Producer state rebuilt from the log, for producers whose retained runs do not reach back to a
 /// truncation point.
 #[derive(Debug, Default)]
-pub struct RebuiltProducers {
+pub(crate) struct RebuiltProducers {
     /// Their state at the truncation point.
-    pub found: Producers,
+    pub(crate) found: Producers,
     /// The producers whose transactions were searched for, whether or not any were found.
-    pub in_transactions: BTreeSet<ProducerId>,
+    pub(crate) in_transactions: BTreeSet<ProducerId>,
 }
 
 /// The producer state of one log. Allocates nothing while empty.
@@ -95,8 +99,7 @@ pub struct Producers {
 }
 
 impl Producers {
-    #[doc(hidden)]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.producers.len()
     }
 
@@ -113,8 +116,7 @@ impl Producers {
     }
 
     /// The transactions that its producers have open.
-    #[doc(hidden)]
-    pub fn open_transactions(&self) -> &OpenTransactions {
+    pub(crate) fn open_transactions(&self) -> &OpenTransactions {
         &self.open
     }
 
@@ -207,8 +209,7 @@ impl Producers {
     }
 
     /// Adds a producer that is not yet present.
-    #[doc(hidden)]
-    pub fn insert(&mut self, producer: Producer) {
+    pub(crate) fn insert(&mut self, producer: Producer) {
         if let Some(first_offset) = producer.open_since() {
             self.open.open(first_offset);
         }
@@ -230,8 +231,7 @@ impl Producers {
     }
 
     /// Drops the undo entries below `end`, up to which the journal is written.
-    #[doc(hidden)]
-    pub fn written(&mut self, end: Offset) {
+    pub(crate) fn written(&mut self, end: Offset) {
         if self.unwritten.is_empty() {
             return;
         }
@@ -318,8 +318,7 @@ impl Producers {
 
     /// Applies a batch read from disk and its marker, without an undo entry. Returns the
     /// transaction that it aborts.
-    #[doc(hidden)]
-    pub fn replay_batch(
+    pub(crate) fn replay_batch(
         &mut self,
         header: &BatchHeader,
         marker: Option<&EndMarker>,
@@ -347,8 +346,7 @@ impl Producers {
     }
 
     /// Truncates the state to the batch boundary `end`.
-    #[doc(hidden)]
-    pub fn truncate_to(&mut self, end: Offset, before: RebuiltProducers) {
+    pub(crate) fn truncate_to(&mut self, end: Offset, before: RebuiltProducers) {
         self.unwritten = VecDeque::new();
         let emptied = self.emptied_by_truncation(end);
         for producer in &mut self.producers {

@@ -72,7 +72,7 @@ impl Producer {
     }
 
     /// The remembered runs of its epoch, the oldest first.
-    pub fn runs(&self) -> &[SequenceRange] {
+    pub(crate) fn runs(&self) -> &[SequenceRange] {
         &self.runs[..usize::from(self.count)]
     }
 

@@ -63,7 +63,7 @@ impl SequenceRange {
     }
 
     /// The part with these sequences, if the run holds all of it.
-    pub fn subrange(
+    pub(crate) fn subrange(
         &self,
         base_sequence: Sequence,
         last_offset_delta: i32,

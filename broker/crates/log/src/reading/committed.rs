@@ -59,8 +59,7 @@ impl PartitionLog {
     ///
     /// # Errors
     /// A transaction index is invalid and cannot be rebuilt.
-    #[doc(hidden)]
-    pub async fn aborted_within(
+    pub(crate) async fn aborted_within(
         &self,
         from: Offset,
         until: Offset,

@@ -18,8 +18,7 @@ const PORTION: ReadLimits = ReadLimits {
 impl PartitionLog {
     /// Calls `look` with each batch in `from..until` and its marker, if any. Takes no fetch permit,
     /// because a reader that holds one may be waiting for this scan.
-    #[doc(hidden)]
-    pub async fn each_batch(
+    pub(crate) async fn each_batch(
         &self,
         from: Offset,
         until: Offset,

@@ -244,8 +244,7 @@ impl PartitionLog {
 
     /// Like [`PartitionLog::read_portion`], but returns nothing if it still waits for memory at
     /// `deadline`, and the queue has stood still for a second. Disk I/O is never abandoned.
-    #[doc(hidden)]
-    pub fn read_with_deadline(
+    pub(crate) fn read_with_deadline(
         &self,
         portion: ReadLimits,
         from: Offset,

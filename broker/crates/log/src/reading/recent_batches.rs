@@ -32,22 +32,10 @@ const MAX_COMPARED_BYTES: usize = 4 << 20;
 
 impl PartitionLog {
     /// Whether one of the last five batches of the producer's current epoch has exactly these
-    /// sequences. The caller must not append or truncate meanwhile.
+    /// sequences. `elsewhere` gives the last offset delta of the batch that begins at an offset of
+    /// which this log has none. The caller must not append or truncate meanwhile.
     #[doc(hidden)]
-    pub async fn is_recent_batch(
-        &self,
-        id: ProducerId,
-        base_sequence: Sequence,
-        last_offset_delta: i32,
-    ) -> Result<bool, ReadError> {
-        self.is_recent_batch_with(id, base_sequence, last_offset_delta, |_| Ok(None))
-            .await
-    }
-
-    /// As [`PartitionLog::is_recent_batch`]. `elsewhere` gives the last offset delta of the batch
-    /// that begins at an offset of which this log has none.
-    #[doc(hidden)]
-    pub async fn is_recent_batch_with<E: From<ReadError>>(
+    pub async fn is_recent_batch<E: From<ReadError>>(
         &self,
         id: ProducerId,
         base_sequence: Sequence,

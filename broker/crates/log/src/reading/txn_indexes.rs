@@ -32,8 +32,7 @@ impl PartitionLog {
 
     /// Verifies or rebuilds indexes while the log is opened, oldest first. The flag says whether
     /// the file may be valid. An index that cannot be rebuilt fails only the reads that need it.
-    #[doc(hidden)]
-    pub fn repair_txn_indexes(
+    pub(crate) fn repair_txn_indexes(
         &self,
         lists: Vec<(Rc<TransactionIndex>, bool)>,
     ) -> LocalBoxFuture<'_, ()> {

@@ -19,7 +19,7 @@ const ASSUMED_RATIO: usize = 8;
 /// The limit on a codec's window or block is this, or a quarter of the pool if that is more.
 const WINDOW_BYTES: usize = 32 << 20;
 
-pub struct BatchScanner {
+pub(crate) struct BatchScanner {
     classes: [SizeClass; 3],
     max_window_bytes: usize,
 }
@@ -54,7 +54,7 @@ impl BatchScanner {
     }
 
     /// Visits each record once, until `visit` returns false. Dropping the future cancels the scan.
-    pub async fn scan(
+    pub(crate) async fn scan(
         &self,
         batch: &BatchView<'_>,
         mut rules: ScanRules,

@@ -25,10 +25,10 @@ const STEP_DIVISOR: usize = 32;
 /// After a visit has found all chunks needed, ranges replace each other for this long without one.
 const VISIT_INTERVAL: Duration = Duration::from_millis(100);
 
-pub struct Cache {
+pub(crate) struct Cache {
     pub(super) pool: BufferPool,
-    pub size: Rc<CacheSize>,
-    pub extension_limit: ExtensionLimit,
+    pub(crate) size: Rc<CacheSize>,
+    pub(crate) extension_limit: ExtensionLimit,
     /// Includes every log that has cached chunks.
     logs: RefCell<BTreeMap<TopicPartition, Weak<dyn CachedLog>>>,
     pub(super) ranges: Rc<CachedRanges>,
@@ -38,7 +38,7 @@ pub struct Cache {
 
 /// Who will read a cached chunk or range, in the order of eviction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Need {
+pub(crate) enum Need {
     Nobody,
     /// A range that was read a while ago.
     Replay,
@@ -100,13 +100,13 @@ impl Cache {
         self.logs.borrow_mut().insert(id, log);
     }
 
-    pub fn remove(&self, id: TopicPartition) {
+    pub(crate) fn remove(&self, id: TopicPartition) {
         self.logs.borrow_mut().remove(&id);
     }
 
     /// Counts a range, for which `bytes` of the pool are charged. Unless it `is_awaited`, it is
     /// evicted before the pool is extended. With `None` it always counts as awaited.
-    pub fn add_range(
+    pub(crate) fn add_range(
         &self,
         bytes: usize,
         evict: Evict,
@@ -116,19 +116,19 @@ impl Cache {
     }
 
     /// The part of [`Cache::bytes`] that belongs to tails.
-    pub fn tail_bytes(&self) -> usize {
+    pub(crate) fn tail_bytes(&self) -> usize {
         self.bytes() - self.ranges.bytes.get()
     }
 
     /// Bytes of the cached chunks and ranges, including their bookkeeping.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.size.bytes.get()
     }
 
     /// Makes `bytes` of the pool available, as far as that takes nothing from the ISR. No log's
     /// state may be borrowed.
     #[inline]
-    pub fn make_room(&self, bytes: usize) {
+    pub(crate) fn make_room(&self, bytes: usize) {
         self.make_room_up_to(Need::Consumer, bytes);
     }
 
@@ -282,7 +282,7 @@ impl Cache {
 
 /// The sums over all [`CacheEntry`]s.
 #[derive(Default)]
-pub struct CacheSize {
+pub(crate) struct CacheSize {
     bytes: Cell<usize>,
     /// The part of `bytes` that lies outside the pool. As much of the pool is kept unused.
     bookkeeping: Cell<usize>,

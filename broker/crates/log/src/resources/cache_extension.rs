@@ -18,7 +18,7 @@ pub(crate) const RANGE_EXPIRY_INTERVAL: Duration = Duration::from_secs(120);
 
 /// Zero, unless it is [set](Self::set).
 #[derive(Default)]
-pub struct ExtensionLimit {
+pub(crate) struct ExtensionLimit {
     max_bytes: Cell<usize>,
     spare: OnceCell<Box<dyn Fn() -> i64>>,
     measured: Cell<Option<(Instant, usize)>>,
@@ -28,7 +28,7 @@ pub struct ExtensionLimit {
 
 impl ExtensionLimit {
     /// See `ShardLog::extend_cache`.
-    pub fn set(&self, max_bytes: usize, spare: Box<dyn Fn() -> i64>) {
+    pub(crate) fn set(&self, max_bytes: usize, spare: Box<dyn Fn() -> i64>) {
         assert!(self.spare.set(spare).is_ok(), "the limit is set once");
         self.max_bytes.set(max_bytes);
     }
@@ -68,7 +68,7 @@ impl Cache {
 
     /// Shrinks the extension when the machine runs short or readers have caught up. Never returns,
     /// and arms no timer while there is no extension.
-    pub async fn shrink_when_due(&self) {
+    pub(crate) async fn shrink_when_due(&self) {
         let (pool, limit) = (&self.pool, &self.extension_limit);
         let mut changed_at = now();
         let (mut expired_at, mut used_before) = (now(), 0);

@@ -17,10 +17,10 @@ const RECENT_DIVISOR: usize = 2;
 
 /// Makes the owner of a range drop it and its [`RangeEntry`]. It runs whenever the shard takes
 /// memory, so the owner must hold no borrow then.
-pub type Evict = Box<dyn FnOnce()>;
+pub(crate) type Evict = Box<dyn FnOnce()>;
 
 /// Whether a consumer has yet to read a range. It runs when [`Evict`] might.
-pub type IsAwaited = Box<dyn Fn() -> bool>;
+pub(crate) type IsAwaited = Box<dyn Fn() -> bool>;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Class {

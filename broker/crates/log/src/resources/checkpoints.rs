@@ -13,7 +13,7 @@ use crate::LogFailure;
 /// The repeated rolls that start a checkpoint. See `partition::roll_backlog`.
 const ROLLS_PER_CHECKPOINT: usize = 128;
 
-pub struct CheckpointRequests {
+pub(crate) struct CheckpointRequests {
     lifecycle: Rc<Lifecycle>,
     is_due: Cell<bool>,
     work: Notify,
@@ -32,11 +32,11 @@ pub struct CheckpointRequests {
     new_rolls: Cell<usize>,
     uncovered_rolls: Cell<usize>,
     /// How far the running checkpoint lags behind appends. At 1 the next group waits for it.
-    pub backlog: Cell<f64>,
+    pub(crate) backlog: Cell<f64>,
     /// Logs are written out for a move to another shard, and their producers wait.
-    pub is_releasing: Cell<bool>,
+    pub(crate) is_releasing: Cell<bool>,
     /// Whether checkpoints use the format with manifests.
-    pub keep_manifests: Cell<bool>,
+    pub(crate) keep_manifests: Cell<bool>,
 }
 
 impl CheckpointRequests {
@@ -60,13 +60,13 @@ impl CheckpointRequests {
     }
 
     /// Requests a checkpoint that is not paced, and ends the pacing of the running one.
-    pub fn request_urgently(&self) {
+    pub(crate) fn request_urgently(&self) {
         self.forced.set(self.begun.get() + 1);
         self.request();
     }
 
     #[inline]
-    pub fn request(&self) {
+    pub(crate) fn request(&self) {
         self.is_due.set(true);
         self.work.notify_waiters();
     }
@@ -76,7 +76,7 @@ impl CheckpointRequests {
     ///
     /// # Errors
     /// The logs have stopped.
-    pub async fn force(&self) -> Result<(), LogFailure> {
+    pub(crate) async fn force(&self) -> Result<(), LogFailure> {
         let next = self.begun.get() + 1;
         self.request_urgently();
         select(
@@ -91,18 +91,18 @@ impl CheckpointRequests {
     }
 
     /// How many checkpoints have begun.
-    pub fn begun(&self) -> u64 {
+    pub(crate) fn begun(&self) -> u64 {
         self.begun.get()
     }
 
     /// Whether a checkpoint has begun and is not durable yet.
     #[inline]
-    pub fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.begun.get() > self.durable.current()
     }
 
     /// Whether a task waits for a checkpoint, or for the running one to end.
-    pub fn is_awaited(&self) -> bool {
+    pub(crate) fn is_awaited(&self) -> bool {
         self.backlog.get() >= 1.0
             || self.forced.get() > self.durable.current()
             || self.is_releasing.get()
@@ -112,7 +112,7 @@ impl CheckpointRequests {
     /// Counts bypassed bytes, and requests a checkpoint at `limit` to bound what recovery must
     /// read.
     #[inline]
-    pub fn count_bypassed(&self, bytes: u64, limit: u64) {
+    pub(crate) fn count_bypassed(&self, bytes: u64, limit: u64) {
         let bypassed = self.bypassed.get().saturating_add(bytes);
         self.bypassed.set(bypassed);
         if bypassed >= limit {
@@ -132,20 +132,20 @@ impl CheckpointRequests {
     }
 
     /// Resolves when a checkpoint is requested or the logs have stopped.
-    pub async fn due(&self) {
+    pub(crate) async fn due(&self) {
         while !self.is_due.replace(false) && !self.lifecycle.is_stopped() {
             self.work.notified().await;
         }
     }
 
     /// Takes the checkpoint lock. No other checkpoint reads or writes the logs while it is held.
-    pub async fn lock(&self) -> Permit {
+    pub(crate) async fn lock(&self) -> Permit {
         self.under_way.acquire(1).await
     }
 
     /// Starts a checkpoint and returns its number.
     #[inline]
-    pub fn begin(&self) -> u64 {
+    pub(crate) fn begin(&self) -> u64 {
         assert!(
             self.under_way.available() == 0,
             "the checkpoint lock is held"
@@ -155,19 +155,19 @@ impl CheckpointRequests {
         self.begun.get()
     }
 
-    pub fn mark_durable(&self, number: u64) {
+    pub(crate) fn mark_durable(&self, number: u64) {
         assert!(number == self.begun.get(), "checkpoints do not overlap");
         self.uncovered_rolls.set(self.new_rolls.get());
         self.backlog.set(0.0);
         self.durable.advance(number);
     }
 
-    pub fn last_is_written(&self) -> bool {
+    pub(crate) fn last_is_written(&self) -> bool {
         self.last_is_written.get()
     }
 
     /// A clean shutdown has written its checkpoint.
-    pub fn mark_last_written(&self) {
+    pub(crate) fn mark_last_written(&self) {
         self.last_is_written.set(true);
     }
 

@@ -27,7 +27,7 @@ use crate::LogFailure;
 const DISK_FULL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A journal entry that does not come from a queued log.
-pub enum ControlEntry {
+pub(crate) enum ControlEntry {
     /// The partition is gone.
     Deleted(TopicPartition),
     /// A backup of bytes already in a segment, so that their block can be rewritten safely.
@@ -56,7 +56,7 @@ pub(super) fn pop_and_prefetch(queue: &mut VecDeque<QueuedLog>) -> Option<Queued
     queue.pop_front()
 }
 
-pub struct CommitQueue {
+pub(crate) struct CommitQueue {
     lifecycle: Rc<Lifecycle>,
     queue: RefCell<VecDeque<QueuedLog>>,
     /// Pending bytes of the queued logs. Overcounts deleted logs until the queue is empty.
@@ -158,13 +158,13 @@ impl CommitQueue {
         self.release_while(|deferred| deferred.release(ticket));
     }
 
-    pub fn release_all(&self) {
+    pub(crate) fn release_all(&self) {
         self.end_lingering();
         self.release_while(DeferredLogs::release_oldest);
     }
 
     #[inline]
-    pub fn release_oldest(&self) {
+    pub(crate) fn release_oldest(&self) {
         let mut oldest = self.deferred.borrow_mut().release_oldest();
         self.release_while(|_| oldest.take());
     }
@@ -194,7 +194,7 @@ impl CommitQueue {
     }
 
     /// Queues deferred logs when they are old enough, until the logs stop.
-    pub fn release_when_due(self: Rc<Self>) -> LocalBoxFuture<'static, ()> {
+    pub(crate) fn release_when_due(self: Rc<Self>) -> LocalBoxFuture<'static, ()> {
         Box::pin(async move {
             while !self.lifecycle.is_stopped() {
                 let deadline = self.deferred.borrow().deadline(now());
@@ -214,29 +214,29 @@ impl CommitQueue {
 
     /// The longest that a log is deferred without an extension.
     #[inline]
-    pub fn max_deferral(&self) -> Duration {
+    pub(crate) fn max_deferral(&self) -> Duration {
         self.deferred.borrow().limits.usual_age()
     }
 
     /// Whether this deferral may have lasted longer than [`Self::max_deferral`].
     #[inline]
-    pub fn was_extended(&self, ticket: Ticket) -> bool {
+    pub(crate) fn was_extended(&self, ticket: Ticket) -> bool {
         self.deferred.borrow().was_extended(ticket)
     }
 
     /// The logs that are queued or deferred.
     #[inline]
-    pub fn waiting_logs(&self) -> usize {
+    pub(crate) fn waiting_logs(&self) -> usize {
         self.queue_len() + self.deferred.borrow().len()
     }
 
     /// Adds a group without entries of any log, before the next that has some.
-    pub fn skip_group(&self) {
+    pub(crate) fn skip_group(&self) {
         self.add(ControlEntry::EndOfGroup);
     }
 
     /// No log gets entries in a group up to this one any more.
-    pub fn formed_or_skipped(&self) -> u64 {
+    pub(crate) fn formed_or_skipped(&self) -> u64 {
         let entries = self.control_entries.borrow();
         let skipped = entries
             .iter()
@@ -249,7 +249,7 @@ impl CommitQueue {
     ///
     /// # Errors
     /// The logs have stopped.
-    pub async fn record_block(
+    pub(crate) async fn record_block(
         &self,
         block: ControlEntry,
         linger: Duration,
@@ -286,7 +286,7 @@ impl CommitQueue {
     ///
     /// # Errors
     /// The logs have stopped.
-    pub async fn record_deletion(
+    pub(crate) async fn record_deletion(
         &self,
         log: TopicPartition,
         has_capacity: impl Fn() -> bool,
@@ -315,7 +315,7 @@ impl CommitQueue {
     }
 
     /// Lets the entries that wait for another group begin their own.
-    pub fn end_lingering(&self) {
+    pub(crate) fn end_lingering(&self) {
         if self.lingering_entries.replace(0) > 0 {
             self.work.notify_waiters();
         }
@@ -335,7 +335,7 @@ impl CommitQueue {
     ///
     /// # Errors
     /// The logs have stopped.
-    pub async fn flush_allocated(&self) -> Result<u64, LogFailure> {
+    pub(crate) async fn flush_allocated(&self) -> Result<u64, LogFailure> {
         let last_allocated = self.last_allocated.get();
         self.request_fsync_of(last_allocated);
         self.wait_flushed(last_allocated).await?;
@@ -346,7 +346,7 @@ impl CommitQueue {
     ///
     /// # Errors
     /// The logs have stopped.
-    pub async fn flush_all(&self) -> Result<(), LogFailure> {
+    pub(crate) async fn flush_all(&self) -> Result<(), LogFailure> {
         self.release_all();
         while self.has_work() || self.is_allocating.get() {
             self.next_drain().await?;
@@ -369,7 +369,7 @@ impl CommitQueue {
     ///
     /// # Errors
     /// The logs have stopped.
-    pub async fn flush_through(&self, group: u64) -> Result<(), LogFailure> {
+    pub(crate) async fn flush_through(&self, group: u64) -> Result<(), LogFailure> {
         self.fsync_awaited.update(|it| it.max(group));
         self.request_fsync_of(group);
         self.wait_flushed(group).await
@@ -405,7 +405,7 @@ impl CommitQueue {
     }
 
     /// Requests an fsync at `deadline` at the latest.
-    pub fn flush_by(self: &Rc<Self>, deadline: Instant) {
+    pub(crate) fn flush_by(self: &Rc<Self>, deadline: Instant) {
         if self.flush_timer.get().is_some_and(|set| set <= deadline) {
             return;
         }
@@ -427,17 +427,17 @@ impl CommitQueue {
 
     /// The sequence of the last allocated group.
     #[inline]
-    pub fn last_allocated(&self) -> u64 {
+    pub(crate) fn last_allocated(&self) -> u64 {
         self.last_allocated.get()
     }
 
     /// The sequence of the last formed group, allocated or not.
-    pub fn formed(&self) -> u64 {
+    pub(crate) fn formed(&self) -> u64 {
         self.last_allocated.get() + u64::from(self.is_allocating.get())
     }
 
     #[inline]
-    pub fn flushed(&self) -> u64 {
+    pub(crate) fn flushed(&self) -> u64 {
         self.flushed.current()
     }
 
@@ -452,22 +452,22 @@ impl CommitQueue {
 
 /// The size of the page cache ring, which bounds deferrals.
 impl CommitQueue {
-    pub fn ring_bytes(&self) -> usize {
+    pub(crate) fn ring_bytes(&self) -> usize {
         self.deferred.borrow().limits.ring_bytes as usize
     }
 
-    pub fn set_ring_bytes(&self, bytes: usize) {
+    pub(crate) fn set_ring_bytes(&self, bytes: usize) {
         self.deferred.borrow_mut().limits.ring_bytes = bytes as u64;
     }
 
-    pub fn set_max_ring_bytes(&self, bytes: usize) {
+    pub(crate) fn set_max_ring_bytes(&self, bytes: usize) {
         let limits = &mut self.deferred.borrow_mut().limits;
         limits.max_ring_bytes = bytes as u64;
         limits.wanted_ring_bytes = limits.wanted_ring_bytes.min(bytes as u64);
     }
 
     /// Waits until deferrals want the ring to grow. Returns `false` once the logs have stopped.
-    pub async fn wants_larger_ring(&self) -> bool {
+    pub(crate) async fn wants_larger_ring(&self) -> bool {
         while !self.lifecycle.is_stopped() {
             let limits = self.deferred.borrow().limits;
             if limits.wanted_ring_bytes > limits.ring_bytes {
@@ -482,7 +482,7 @@ impl CommitQueue {
 /// The committer's side of the queue.
 impl CommitQueue {
     #[inline]
-    pub fn has_work(&self) -> bool {
+    pub(crate) fn has_work(&self) -> bool {
         !self.queue.borrow().is_empty()
             || self.control_entries.borrow().len() > self.lingering_entries.get()
     }
@@ -493,42 +493,42 @@ impl CommitQueue {
     }
 
     #[inline]
-    pub fn queued_bytes(&self) -> usize {
+    pub(crate) fn queued_bytes(&self) -> usize {
         self.queued_bytes.get()
     }
 
     #[inline]
-    pub fn next_control_entry(&self) -> Option<ControlEntry> {
+    pub(crate) fn next_control_entry(&self) -> Option<ControlEntry> {
         self.lingering_entries.set(0);
         self.control_entries.borrow_mut().pop_front()
     }
 
     #[inline]
-    pub fn pop_queued(&self) -> Option<QueuedLog> {
+    pub(crate) fn pop_queued(&self) -> Option<QueuedLog> {
         pop_and_prefetch(&mut self.queue.borrow_mut())
     }
 
     /// The number of logs in the queue.
     #[inline]
-    pub fn queued_logs(&self) -> usize {
+    pub(crate) fn queued_logs(&self) -> usize {
         self.queue.borrow().len()
     }
 
     /// Requeues a log whose data did not all fit the group.
     #[inline]
-    pub fn requeue(&self, log: QueuedLog) {
+    pub(crate) fn requeue(&self, log: QueuedLog) {
         self.queue.borrow_mut().push_back(log);
     }
 
     /// Puts back a log that must be the first of the next group.
     #[inline]
-    pub fn unpop(&self, log: QueuedLog) {
+    pub(crate) fn unpop(&self, log: QueuedLog) {
         self.queue.borrow_mut().push_front(log);
     }
 
     /// Records that a group took `bytes` from the queue.
     #[inline]
-    pub fn took(&self, bytes: usize) {
+    pub(crate) fn took(&self, bytes: usize) {
         let left = match self.queue.borrow().is_empty() {
             true => 0,
             false => self.queued_bytes.get().saturating_sub(bytes),
@@ -538,30 +538,30 @@ impl CommitQueue {
     }
 
     /// The fewest bytes that bypass the journal after an extended deferral.
-    pub fn min_extended_extent(&self) -> u64 {
+    pub(crate) fn min_extended_extent(&self) -> u64 {
         self.deferred.borrow().limits.min_extent_bytes
     }
 
     /// About this many bytes of deferred logs are released together.
-    pub fn step_bytes(&self) -> usize {
+    pub(crate) fn step_bytes(&self) -> usize {
         self.deferred.borrow().limits.step_bytes as usize
     }
 
     /// Whether the next group may take a log that was deferred.
     #[inline]
-    pub fn has_released(&self) -> bool {
+    pub(crate) fn has_released(&self) -> bool {
         self.has_released.get()
     }
 
     /// Records a drain that produced no entries.
     #[inline]
-    pub fn drained_without_group(&self) {
+    pub(crate) fn drained_without_group(&self) {
         self.drained.notify_waiters();
     }
 
     /// Records that a group is formed and about to be allocated.
     #[inline]
-    pub fn begin_slot_allocation(&self) {
+    pub(crate) fn begin_slot_allocation(&self) {
         assert!(
             !self.is_allocating.get(),
             "one group is allocated at a time"
@@ -571,7 +571,7 @@ impl CommitQueue {
 
     /// Records that `group` is allocated.
     #[inline]
-    pub fn mark_slot_allocated(&self, group: u64) {
+    pub(crate) fn mark_slot_allocated(&self, group: u64) {
         assert!(self.is_allocating.get(), "the group was formed");
         assert!(
             group == self.last_allocated.get() + 1,
@@ -583,35 +583,35 @@ impl CommitQueue {
     }
 
     /// Resolves when there may be work for a new group.
-    pub async fn work(&self) {
+    pub(crate) async fn work(&self) {
         self.work.notified().await;
     }
 
     /// A group was written: the next may begin, and this one may be fsynced.
     #[inline]
-    pub fn group_written(&self) {
+    pub(crate) fn group_written(&self) {
         self.work.notify_waiters();
         self.flush_work.notify_waiters();
     }
 
     /// Whether a requested fsync is outstanding.
     #[inline]
-    pub fn is_fsync_requested(&self) -> bool {
+    pub(crate) fn is_fsync_requested(&self) -> bool {
         self.fsync_requested.get() > self.flushed()
     }
 
     /// Whether an fsync is outstanding that a log has requested.
-    pub fn is_fsync_awaited(&self) -> bool {
+    pub(crate) fn is_fsync_awaited(&self) -> bool {
         self.fsync_awaited.get() > self.flushed()
     }
 
-    pub async fn flush_work(&self) {
+    pub(crate) async fn flush_work(&self) {
         self.flush_work.notified().await;
     }
 
     /// Records that all groups up to `group` are fsynced.
     #[inline]
-    pub fn mark_flushed(&self, group: u64) {
+    pub(crate) fn mark_flushed(&self, group: u64) {
         assert!(
             group <= self.last_allocated.get(),
             "only allocated groups are fsynced"

@@ -10,52 +10,52 @@ use corelog_runtime::{Phase, TurnHook, at_end_of_turn};
 use super::commit_queue::{QueuedLog, pop_and_prefetch};
 
 /// The sequence of a copy in the ring. That copy and all later ones are kept while this is held.
-pub type RingPin = Rc<u64>;
+pub(crate) type RingPin = Rc<u64>;
 
 #[derive(Default)]
-pub struct CopyQueue {
+pub(crate) struct CopyQueue {
     /// Whether the feature level allows copies.
-    pub is_enabled: Cell<bool>,
+    pub(crate) is_enabled: Cell<bool>,
     /// Whether it allows the ring to grow and to hold rolls, and extents to begin within a block.
-    pub has_level_7: Cell<bool>,
+    pub(crate) has_level_7: Cell<bool>,
     queue: RefCell<VecDeque<QueuedLog>>,
     /// Copies the queued logs.
-    pub ring: OnceCell<Weak<dyn TurnHook>>,
+    pub(crate) ring: OnceCell<Weak<dyn TurnHook>>,
 }
 
 impl CopyQueue {
     #[inline]
-    pub fn push(&self, log: QueuedLog) {
+    pub(crate) fn push(&self, log: QueuedLog) {
         self.queue.borrow_mut().push_back(log);
         self.wake();
     }
 
     #[inline]
-    pub fn pop(&self) -> Option<QueuedLog> {
+    pub(crate) fn pop(&self) -> Option<QueuedLog> {
         pop_and_prefetch(&mut self.queue.borrow_mut())
     }
 
     /// Puts back a log for which there is no space now.
     #[inline]
-    pub fn unpop(&self, log: QueuedLog) {
+    pub(crate) fn unpop(&self, log: QueuedLog) {
         self.queue.borrow_mut().push_front(log);
     }
 
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.queue.borrow().is_empty()
     }
 
     /// Lets the ring copy what is queued at the end of this turn. It may have more space now.
     #[inline]
-    pub fn wake(&self) {
+    pub(crate) fn wake(&self) {
         if let Some(ring) = self.ring_with_work() {
             at_end_of_turn(Phase::Commit, ring);
         }
     }
 
     /// Copies what is queued before the turn ends. No log's state may be borrowed.
-    pub fn copy_now(&self) {
+    pub(crate) fn copy_now(&self) {
         if let Some(ring) = self.ring_with_work() {
             ring.run();
         }

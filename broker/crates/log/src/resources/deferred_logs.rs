@@ -44,7 +44,7 @@ const OTHER_BYTES_FACTOR: i64 = 3;
 
 /// A log's place among the deferred ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ticket(u64);
+pub(crate) struct Ticket(u64);
 
 pub(super) struct DeferredLog {
     pub(super) log: QueuedLog,

@@ -26,7 +26,7 @@ const CHECKPOINT_BYTES_PER_LOG: [u64; 2] = [BLOCK as u64 + 64, 160];
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A shard's view of free disk space.
-pub struct DiskSpace {
+pub(crate) struct DiskSpace {
     storage: Storage,
     shard: ShardId,
     lifecycle: Rc<Lifecycle>,
@@ -84,19 +84,19 @@ impl DiskSpace {
     }
 
     /// Whether users' records are, or would be, rejected. Probes only a disk that seems full.
-    pub async fn is_full(&self) -> bool {
+    pub(crate) async fn is_full(&self) -> bool {
         self.blocked_path().is_some() || (self.is_scarce() && !self.has_free_space().await)
     }
 
     /// The file that could not be allocated, while appends are being rejected.
-    pub fn blocked_path(&self) -> Option<PathBuf> {
+    pub(crate) fn blocked_path(&self) -> Option<PathBuf> {
         let for_append = self.append_blocked_on.borrow().clone();
         for_append.or_else(|| self.blocked_checkpoint_path())
     }
 
     /// The file that a checkpoint could not write. Appends are rejected until one succeeds, because
     /// the journal cannot be recycled.
-    pub fn blocked_checkpoint_path(&self) -> Option<PathBuf> {
+    pub(crate) fn blocked_checkpoint_path(&self) -> Option<PathBuf> {
         self.checkpoint_blocked_on.borrow().clone()
     }
 
@@ -121,12 +121,12 @@ impl DiskSpace {
     }
 
     /// Appends rejected since startup because the disk was full.
-    pub fn rejected(&self) -> u64 {
+    pub(crate) fn rejected(&self) -> u64 {
         self.rejected.get()
     }
 
     /// Whether there is space for a small file or a new segment.
-    pub fn has_free_space(&self) -> LocalBoxFuture<'_, bool> {
+    pub(crate) fn has_free_space(&self) -> LocalBoxFuture<'_, bool> {
         Box::pin(async move {
             let _permit = self.probing.acquire(1).await;
             self.storage.has_room_for_records().await.unwrap_or(true)
@@ -141,13 +141,13 @@ impl DiskSpace {
     ///
     /// # Errors
     /// An I/O error left the reserve in an unknown state. A full disk is not an error.
-    pub async fn hold_reserve(&self) -> Result<(), LogFailure> {
+    pub(crate) async fn hold_reserve(&self) -> Result<(), LogFailure> {
         self.report_needs();
         self.storage.grow_reserve().await.map_err(failed_to_reserve)
     }
 
     /// Grows the reserve to cover a checkpoint of `logs` logs.
-    pub fn reserve_for_logs(self: &Rc<Self>, logs: usize) {
+    pub(crate) fn reserve_for_logs(self: &Rc<Self>, logs: usize) {
         self.update_needs(|needs| {
             let files = needs.checkpoint_bytes.iter_mut();
             for (bytes, per_log) in files.zip(CHECKPOINT_BYTES_PER_LOG) {
@@ -157,7 +157,7 @@ impl DiskSpace {
     }
 
     /// Changes what this shard needs of the reserve, which then grows in the background.
-    pub fn update_needs(self: &Rc<Self>, change: impl FnOnce(&mut ReserveNeeds)) {
+    pub(crate) fn update_needs(self: &Rc<Self>, change: impl FnOnce(&mut ReserveNeeds)) {
         let mut needs = self.needs.get();
         change(&mut needs);
         if self.needs.replace(needs) == needs || !self.report_needs() {
@@ -178,7 +178,7 @@ impl DiskSpace {
     }
 
     /// Gives free space to an incomplete reserve. While the disk is full, `watch` does that.
-    pub async fn refill_reserve(&self) {
+    pub(crate) async fn refill_reserve(&self) {
         if self.storage.has_reserve() {
             return;
         }
@@ -195,7 +195,7 @@ impl DiskSpace {
     ///
     /// On a full disk this repeats `write` with space from the reserve, and after that waits for
     /// free space. Users' records are rejected from then on, since they would use up the reserve.
-    pub async fn retry_overwrite<F: Future<Output = io::Result<()>>>(
+    pub(crate) async fn retry_overwrite<F: Future<Output = io::Result<()>>>(
         self: &Rc<Self>,
         mut error: io::Error,
         path: &Path,
@@ -286,13 +286,13 @@ impl DiskSpace {
     }
 
     /// Waits until the next check for space is due, or the logs stop.
-    pub async fn pause(&self) {
+    pub(crate) async fn pause(&self) {
         let stopped = pin!(self.lifecycle.wait_stopped());
         select(pin!(sleep(POLL_INTERVAL)), stopped).await;
     }
 
     /// A checkpoint found the disk full.
-    pub fn on_checkpoint_disk_full(&self, path: PathBuf) {
+    pub(crate) fn on_checkpoint_disk_full(&self, path: PathBuf) {
         let before = self.checkpoint_blocked_on.replace(Some(path.clone()));
         self.update_restriction();
         if before.is_none() {
@@ -304,7 +304,7 @@ impl DiskSpace {
         }
     }
 
-    pub fn on_checkpoint_written(&self) {
+    pub(crate) fn on_checkpoint_written(&self) {
         if self.checkpoint_blocked_on.take().is_some() {
             self.update_restriction();
             tracing::info!("there is space for checkpoints again: appends are accepted");
@@ -312,7 +312,7 @@ impl DiskSpace {
     }
 
     /// Makes pending file deletions skip their delay, because the disk is full.
-    pub fn expedite_deletions(&self) {
+    pub(crate) fn expedite_deletions(&self) {
         self.is_expedited.set(true);
         self.expedited.notify_waiters();
     }
@@ -328,7 +328,7 @@ impl DiskSpace {
     }
 
     /// Resolves the next time an operation finds the disk full.
-    pub async fn expedited(&self) {
+    pub(crate) async fn expedited(&self) {
         self.expedited.notified().await;
     }
 }

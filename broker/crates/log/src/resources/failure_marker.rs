@@ -32,7 +32,7 @@ pub async fn remove(storage: &Storage) -> io::Result<()> {
 }
 
 /// Writes the marker if the logs stop because of a disk failure.
-pub async fn leave_at_failure(resources: Rc<Resources>) {
+pub(crate) async fn leave_at_failure(resources: Rc<Resources>) {
     let lifecycle = &resources.lifecycle;
     lifecycle.wait_stopped().await;
     if lifecycle.failure().is_some() && !lifecycle.gave_up() {

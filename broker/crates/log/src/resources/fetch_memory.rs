@@ -274,10 +274,10 @@ impl FetchMemory {
 }
 
 /// A fetch waits at least this long for memory, so that it keeps its place in a queue that moves.
-pub const MIN_MEMORY_WAIT: Duration = Duration::from_secs(1);
+pub(crate) const MIN_MEMORY_WAIT: Duration = Duration::from_secs(1);
 
 /// Returns `None` if both `deadline` and [`MIN_MEMORY_WAIT`] pass first.
-pub async fn wait_for_memory<T>(
+pub(crate) async fn wait_for_memory<T>(
     deadline: Option<Instant>,
     memory: impl Future<Output = T>,
 ) -> Option<T> {

@@ -9,7 +9,7 @@ use futures_util::future::LocalBoxFuture;
 
 /// Counts running tasks and calls. Clones share the count.
 #[derive(Clone, Default)]
-pub struct TaskTracker(Rc<Count>);
+pub(crate) struct TaskTracker(Rc<Count>);
 
 #[derive(Default)]
 struct Count {
@@ -18,7 +18,7 @@ struct Count {
 }
 
 /// Counts as running until dropped.
-pub struct TaskGuard(Rc<Count>);
+pub(crate) struct TaskGuard(Rc<Count>);
 
 impl Drop for TaskGuard {
     fn drop(&mut self) {
@@ -29,23 +29,23 @@ impl Drop for TaskGuard {
 
 impl TaskTracker {
     #[inline]
-    pub fn begin(&self) -> TaskGuard {
+    pub(crate) fn begin(&self) -> TaskGuard {
         self.0.in_flight.set(self.0.in_flight.get() + 1);
         TaskGuard(Rc::clone(&self.0))
     }
 
     /// Spawns a detached, tracked task.
-    pub fn spawn(&self, work: impl Future<Output = ()> + 'static) {
+    pub(crate) fn spawn(&self, work: impl Future<Output = ()> + 'static) {
         self.spawn_boxed(Box::pin(work));
     }
 
     /// Like [`TaskTracker::spawn`], for a future that is already boxed.
-    pub fn spawn_boxed(&self, work: LocalBoxFuture<'static, ()>) {
+    pub(crate) fn spawn_boxed(&self, work: LocalBoxFuture<'static, ()>) {
         self.spawn_unboxed(work);
     }
 
     /// Like [`TaskTracker::spawn`], for the data path: one allocation less, and more machine code.
-    pub fn spawn_unboxed(&self, work: impl Future<Output = ()> + 'static) {
+    pub(crate) fn spawn_unboxed(&self, work: impl Future<Output = ()> + 'static) {
         let step = self.begin();
         let task = async move {
             work.await;
@@ -55,7 +55,7 @@ impl TaskTracker {
     }
 
     /// Waits until nothing is running.
-    pub async fn ended(&self) {
+    pub(crate) async fn ended(&self) {
         while self.0.in_flight.get() > 0 {
             self.0.ended.notified().await;
         }

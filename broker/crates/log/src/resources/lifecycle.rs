@@ -12,7 +12,7 @@ use crate::LogFailure;
 const FULL_DISK_CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Whether the logs are running, closing or stopped.
-pub struct Lifecycle {
+pub(crate) struct Lifecycle {
     shard: ShardId,
     failure: RefCell<Option<LogFailure>>,
     /// The logs have failed, or were closed.
@@ -37,7 +37,7 @@ impl Lifecycle {
     /// # Errors
     /// The logs have failed or were closed.
     #[inline]
-    pub fn check_running(&self) -> Result<(), LogFailure> {
+    pub(crate) fn check_running(&self) -> Result<(), LogFailure> {
         match self.is_stopped() {
             false => Ok(()),
             true => Err(self.why_stopped()),
@@ -50,23 +50,23 @@ impl Lifecycle {
     }
 
     #[inline]
-    pub fn is_stopped(&self) -> bool {
+    pub(crate) fn is_stopped(&self) -> bool {
         self.is_stopped.is_set()
     }
 
     /// Resolves once the logs have failed, or were closed.
-    pub async fn wait_stopped(&self) {
+    pub(crate) async fn wait_stopped(&self) {
         self.is_stopped.wait().await;
     }
 
     /// Why the log directory stopped, if it did.
     #[inline]
-    pub fn failure(&self) -> Option<LogFailure> {
+    pub(crate) fn failure(&self) -> Option<LogFailure> {
         self.is_stopped().then(|| self.failure.borrow().clone())?
     }
 
     /// Fails the log directory permanently. Ignored if the logs have already stopped.
-    pub fn fail(&self, failure: LogFailure) {
+    pub(crate) fn fail(&self, failure: LogFailure) {
         if !self.is_stopped() {
             tracing::error!(shard = self.shard.get(), "{failure}");
             self.stop(failure);
@@ -79,34 +79,34 @@ impl Lifecycle {
     }
 
     /// Starts a clean shutdown. From now on, waits for disk space time out after a few seconds.
-    pub fn begin_close(&self) {
+    pub(crate) fn begin_close(&self) {
         let since = self.closing_since.get();
         self.closing_since.set(since.or_else(|| Some(now())));
     }
 
-    pub fn is_closing(&self) -> bool {
+    pub(crate) fn is_closing(&self) -> bool {
         self.closing_since.get().is_some()
     }
 
     /// Whether a clean shutdown has exceeded `FULL_DISK_CLOSE_TIMEOUT`.
-    pub fn close_timed_out(&self) -> bool {
+    pub(crate) fn close_timed_out(&self) -> bool {
         let since = self.closing_since.get();
         since.is_some_and(|since| now() - since >= FULL_DISK_CLOSE_TIMEOUT)
     }
 
     /// Stops without a final checkpoint because the disk is full. Callers waiting for a checkpoint
     /// get `failure`.
-    pub fn give_up(&self, failure: LogFailure) {
+    pub(crate) fn give_up(&self, failure: LogFailure) {
         self.gave_up.set(true);
         self.stop(failure);
     }
 
-    pub fn gave_up(&self) -> bool {
+    pub(crate) fn gave_up(&self) -> bool {
         self.gave_up.get()
     }
 
     /// Marks the logs as closed.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.is_stopped.set();
     }
 }

@@ -18,23 +18,23 @@ use super::cache::{Cache, Need};
 use super::{Lifecycle, WriteOutQueue};
 
 /// Memory for groups being built and written.
-pub const JOURNAL_BYTES: usize = corelog_config::JOURNAL_BUFFER_BYTES;
+pub(crate) const JOURNAL_BYTES: usize = corelog_config::JOURNAL_BUFFER_BYTES;
 /// Append reservations may use the budget divided by this, since their senders may stall.
 const RESERVATIONS_SHARE: usize = 8;
 /// Reads up to this size never wait. The reader may hold earlier reads, and its fetch permit bounds
 /// them.
 const SMALL_READ: usize = 16 << 10;
 
-pub struct Memory {
-    pub cache: Cache,
+pub(crate) struct Memory {
+    pub(crate) cache: Cache,
     /// Tails, including their cached data.
-    pub tails: BufferPool,
+    pub(crate) tails: BufferPool,
     /// The buffers of reads, including copies and cached ranges.
-    pub reads: BufferPool,
-    pub compaction: BufferPool,
+    pub(crate) reads: BufferPool,
+    pub(crate) compaction: BufferPool,
     /// A separate pool for journal groups. Tail memory is freed only after journal writes, so
     /// sharing it could deadlock.
-    pub journal: BufferPool,
+    pub(crate) journal: BufferPool,
     /// One permit per byte of tail memory that is available to append reservations.
     reservations: Semaphore,
     /// The number of waiters, by requested size.
@@ -63,13 +63,13 @@ impl Memory {
     }
 
     /// The most bytes of one append. Its chunks take up to two blocks more.
-    pub fn max_append_bytes(&self) -> usize {
+    pub(crate) fn max_append_bytes(&self) -> usize {
         let budget = self.tails.budget();
         (budget - budget / RESERVATIONS_SHARE).saturating_sub(2 * BLOCK)
     }
 
     /// Whether some waiter can never be served while `held` bytes stay allocated.
-    pub fn blocks_a_waiter(&self, held: usize) -> bool {
+    pub(crate) fn blocks_a_waiter(&self, held: usize) -> bool {
         let largest = self.waiters.borrow().keys().next_back().copied();
         held > 0 && largest.is_some_and(|bytes| !self.could_fit(bytes + held))
     }
@@ -98,7 +98,7 @@ impl Memory {
 
     /// Acquires memory for a read. On `None` the read proceeds uncharged: it is small, or the logs
     /// have stopped and the tails may never be freed.
-    pub async fn charge_read(&self, bytes: usize) -> Option<Charge> {
+    pub(crate) async fn charge_read(&self, bytes: usize) -> Option<Charge> {
         match bytes <= SMALL_READ {
             true => self.try_charge_read(bytes),
             false => {
@@ -119,13 +119,18 @@ impl Memory {
     }
 
     /// Memory for a read, if it is free or the cache can free it.
-    pub fn try_charge_read(&self, bytes: usize) -> Option<Charge> {
+    pub(crate) fn try_charge_read(&self, bytes: usize) -> Option<Charge> {
         self.try_charge(&self.reads, bytes)
     }
 
     /// Memory for a range that is about to be cached. It evicts nothing of a greater need than
     /// `need`. A range that `is_kept` for further reads takes spare memory first.
-    pub fn try_charge_range(&self, bytes: usize, need: Need, is_kept: bool) -> Option<Charge> {
+    pub(crate) fn try_charge_range(
+        &self,
+        bytes: usize,
+        need: Need,
+        is_kept: bool,
+    ) -> Option<Charge> {
         if is_kept {
             self.cache.extend_for_range(bytes);
         }
@@ -139,7 +144,7 @@ impl Memory {
     }
 
     /// Frees memory for all who wait, from cached chunks of no greater need than `need`.
-    pub fn make_room_for_waiters(&self, need: Need) {
+    pub(crate) fn make_room_for_waiters(&self, need: Need) {
         if self.tails.has_waiters() {
             let waiters = self.waiters.borrow();
             let sizes = waiters

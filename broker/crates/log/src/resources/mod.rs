@@ -36,24 +36,21 @@ use corelog_telemetry::metrics::Histogram;
 use super::{Generation, LogFailure, LogOptions};
 
 use batch_scanner::BatchScanner;
-pub use cache::Need;
-pub(crate) use cache::{CacheEntry, CacheSize, CachedLog, Needs};
+pub(crate) use cache::{CacheEntry, CacheSize, CachedLog, Need, Needs};
 pub(crate) use cache_extension::RANGE_EXPIRY_INTERVAL;
-pub use cached_ranges::{Evict, IsAwaited, RangeEntry};
+pub use cached_ranges::RangeEntry;
+pub(crate) use cached_ranges::{Evict, IsAwaited};
 pub(crate) use checkpoints::CheckpointRequests;
-pub(crate) use commit_queue::CommitQueue;
-pub use commit_queue::ControlEntry;
-pub(crate) use commit_queue::HOT_LOG_BYTES;
-pub(crate) use copy_queue::CopyQueue;
-pub use copy_queue::RingPin;
+pub(crate) use commit_queue::{CommitQueue, ControlEntry, HOT_LOG_BYTES};
+pub(crate) use copy_queue::{CopyQueue, RingPin};
 pub(crate) use deferred_logs::{DeferralLimits, Ticket};
 pub(crate) use disk_space::DiskSpace;
 pub(crate) use fetch_memory::ReadSize;
-pub use fetch_memory::{FetchMemory, FetchPermit, MIN_MEMORY_WAIT, wait_for_memory};
-pub use in_flight::TaskTracker;
+pub(crate) use fetch_memory::wait_for_memory;
+pub use fetch_memory::{FetchMemory, FetchPermit};
+pub(crate) use in_flight::TaskTracker;
 pub(crate) use lifecycle::Lifecycle;
-pub use memory::JOURNAL_BYTES;
-pub(crate) use memory::Memory;
+pub(crate) use memory::{JOURNAL_BYTES, Memory};
 pub(crate) use producer_count::ProducerCount;
 use progress::AppendProgress;
 pub(crate) use read_ahead_budget::{ReadAheadBudget, ReadAheadShare};
@@ -63,41 +60,41 @@ pub(crate) use write_pace::MAX_WRITE_BYTES;
 use write_pace::WritePace;
 
 /// Resources shared by a shard's logs.
-pub struct Resources {
-    pub shard: ShardId,
-    pub generation: Generation,
-    pub options: LogOptions,
-    pub storage: Storage,
-    pub disk_space: Rc<DiskSpace>,
-    pub memory: Memory,
-    pub fetch_memory: FetchMemory,
+pub(crate) struct Resources {
+    pub(crate) shard: ShardId,
+    pub(crate) generation: Generation,
+    pub(crate) options: LogOptions,
+    pub(crate) storage: Storage,
+    pub(crate) disk_space: Rc<DiskSpace>,
+    pub(crate) memory: Memory,
+    pub(crate) fetch_memory: FetchMemory,
     pub(crate) read_ahead_budget: Rc<ReadAheadBudget>,
-    pub lifecycle: Rc<Lifecycle>,
-    pub commit_queue: Rc<CommitQueue>,
+    pub(crate) lifecycle: Rc<Lifecycle>,
+    pub(crate) commit_queue: Rc<CommitQueue>,
     pub(crate) write_outs: Rc<WriteOutQueue>,
     write_pace: WritePace,
-    pub copies: CopyQueue,
-    pub disk: Rc<ShardDisk>,
-    pub checkpoints: Rc<CheckpointRequests>,
+    pub(crate) copies: CopyQueue,
+    pub(crate) disk: Rc<ShardDisk>,
+    pub(crate) checkpoints: Rc<CheckpointRequests>,
     /// Tasks that use the logs or their files.
-    pub tasks: TaskTracker,
-    pub flush_times: Histogram,
-    pub producers: ProducerCount,
-    pub progress: AppendProgress,
+    pub(crate) tasks: TaskTracker,
+    pub(crate) flush_times: Histogram,
+    pub(crate) producers: ProducerCount,
+    pub(crate) progress: AppendProgress,
     /// Bytes appended to logs that are compacted.
     pub(crate) compactable_bytes: Cell<u64>,
     stats: Cell<LogStats>,
     /// Serializes adoptions that run outside the memory budget.
-    pub adopting: Semaphore,
+    pub(crate) adopting: Semaphore,
     /// Serializes recompression of produced batches.
-    pub rewriting: Semaphore,
+    pub(crate) rewriting: Semaphore,
     /// Serializes timestamp lookups, which copy what they read.
     pub(crate) searching: Semaphore,
-    pub scanner: BatchScanner,
+    pub(crate) scanner: BatchScanner,
 }
 
 impl Resources {
-    pub fn new(
+    pub(crate) fn new(
         storage: Storage,
         pool: &BufferPool,
         options: LogOptions,
@@ -143,29 +140,29 @@ impl Resources {
     /// # Errors
     /// The logs have failed or were closed.
     #[inline]
-    pub fn check_running(&self) -> Result<(), LogFailure> {
+    pub(crate) fn check_running(&self) -> Result<(), LogFailure> {
         self.lifecycle.check_running()
     }
 
     /// Fails the log directory permanently.
-    pub fn fail(&self, failure: LogFailure) {
+    pub(crate) fn fail(&self, failure: LogFailure) {
         self.lifecycle.fail(failure);
     }
 
     #[inline]
-    pub fn stats(&self) -> LogStats {
+    pub(crate) fn stats(&self) -> LogStats {
         self.stats.get()
     }
 
     #[inline]
-    pub fn count(&self, change: impl FnOnce(&mut LogStats)) {
+    pub(crate) fn count(&self, change: impl FnOnce(&mut LogStats)) {
         let mut stats = self.stats.get();
         change(&mut stats);
         self.stats.set(stats);
     }
 
     /// Wakes all waiters after the logs have stopped.
-    pub fn wake_all(&self) {
+    pub(crate) fn wake_all(&self) {
         self.commit_queue.wake_all();
         self.write_outs.wake_all();
         self.checkpoints.wake_all();

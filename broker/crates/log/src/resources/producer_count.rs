@@ -7,7 +7,7 @@ use std::cell::Cell;
 const EVICTION_DIVISOR: usize = 16;
 
 /// Counts a producer once for each partition it writes to.
-pub struct ProducerCount {
+pub(crate) struct ProducerCount {
     most: usize,
     /// An upper bound. Deleted logs and expired producers are subtracted only by a recount at the
     /// limit.
@@ -28,7 +28,7 @@ impl ProducerCount {
     }
 
     /// Counts new producers.
-    pub fn add(&self, more: usize) {
+    pub(crate) fn add(&self, more: usize) {
         self.at_most.set(self.at_most.get() + more);
     }
 
@@ -42,7 +42,7 @@ impl ProducerCount {
     }
 
     /// Counts newly opened transactions.
-    pub fn add_transactions(&self, more: usize) {
+    pub(crate) fn add_transactions(&self, more: usize) {
         self.open_at_most.set(self.open_at_most.get() + more);
     }
 
@@ -68,7 +68,7 @@ impl ProducerCount {
     }
 
     /// The total of producers evicted at the limit.
-    pub fn forgotten(&self) -> u64 {
+    pub(crate) fn forgotten(&self) -> u64 {
         self.forgotten.get()
     }
 }

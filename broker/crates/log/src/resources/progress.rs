@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 #[derive(Default)]
-pub struct AppendProgress {
+pub(crate) struct AppendProgress {
     pending: Cell<usize>,
 }
 
@@ -16,7 +16,7 @@ impl AppendProgress {
         PendingAppend(self)
     }
 
-    pub fn has_pending(&self) -> bool {
+    pub(crate) fn has_pending(&self) -> bool {
         self.pending.get() > 0
     }
 }

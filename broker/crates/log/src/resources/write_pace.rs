@@ -128,7 +128,7 @@ impl Drop for WriteTurn<'_> {
 
 impl Resources {
     /// Counts the groups up to `sequence`, for which no request waits any more.
-    pub fn commits_ended(&self, sequence: u64, journal_bytes: u64, bypassed_bytes: u64) {
+    pub(crate) fn commits_ended(&self, sequence: u64, journal_bytes: u64, bypassed_bytes: u64) {
         let pace = &self.write_pace;
         pace.last_group.update(|last| last.max(sequence));
         self.write_outs.count_journaled(journal_bytes);
@@ -146,13 +146,13 @@ impl Resources {
     }
 
     /// Waits until the write-outs that have begun have had their turns.
-    pub async fn wait_for_write_out(&self) {
+    pub(crate) async fn wait_for_write_out(&self) {
         self.wait_for_position(|| self.write_pace.reserved.get())
             .await;
     }
 
     /// Waits for the turn of `count` small writes and fsyncs, which take the place of write-outs.
-    pub async fn wait_for_operations(&self, count: u64) {
+    pub(crate) async fn wait_for_operations(&self, count: u64) {
         let bytes = count * self.operation_bytes();
         let mut turn = self.reserve_write_out(bytes);
         self.wait_for_position(|| turn.range.start).await;
@@ -164,24 +164,24 @@ impl Resources {
     }
 
     /// See [`ShardDisk::wait_for_gap`].
-    pub async fn wait_for_gap(&self, operations: u32) {
+    pub(crate) async fn wait_for_gap(&self, operations: u32) {
         let is_urgent = || self.are_write_outs_urgent();
         self.disk.wait_for_gap(operations, is_urgent).await;
     }
 
-    pub fn count_fsync(&self, took: Duration) {
+    pub(crate) fn count_fsync(&self, took: Duration) {
         let shortest = |known: Duration| took.min(known + known / 64 + Duration::from_micros(1));
         let time = &self.write_pace.operation_time;
         time.update(|known| Some(known.map_or(took, shortest)));
     }
 
     /// How long the device takes for a small operation, or zero before the first fsync.
-    pub fn operation_time(&self) -> Duration {
+    pub(crate) fn operation_time(&self) -> Duration {
         self.write_pace.operation_time.get().unwrap_or_default()
     }
 
     /// The bytes that take the device about as long as an operation.
-    pub fn operation_bytes(&self) -> u64 {
+    pub(crate) fn operation_bytes(&self) -> u64 {
         let (disk, most) = (&self.disk, MAX_WRITE_BYTES as u64);
         let part = self
             .operation_time()
@@ -220,7 +220,7 @@ impl Resources {
 
     /// Whether write-outs and checkpoints run as fast as they can: something waits for them, or
     /// there is no producer whom they could delay.
-    pub fn are_write_outs_urgent(&self) -> bool {
+    pub(crate) fn are_write_outs_urgent(&self) -> bool {
         self.write_outs.has_memory_pressure()
             || self.checkpoints.is_awaited()
             || self.write_out_backlog() >= 1.0
@@ -230,12 +230,12 @@ impl Resources {
     }
 
     /// Whether work that frees disk space had better wait for its turn.
-    pub fn may_free_space_slowly(&self) -> bool {
+    pub(crate) fn may_free_space_slowly(&self) -> bool {
         self.has_producers() && !self.disk_space.is_scarce() && !self.storage.disk_use().is_high()
     }
 
     /// Also true while the shard's producers wait for a device that stands still.
-    pub fn has_producers(&self) -> bool {
+    pub(crate) fn has_producers(&self) -> bool {
         self.disk.has_producers()
             || self.commit_queue.waiting_logs() > 0
             || self.write_pace.last_group.get() < self.commit_queue.formed()

@@ -14,9 +14,9 @@ use super::checksums::CoveredPiece;
 const MAX_PIECES: usize = 16;
 
 #[derive(Default)]
-pub struct BaseOffsetCache {
+pub(crate) struct BaseOffsetCache {
     /// What the `.checksums` file holds, once it was read.
-    pub stored: RefCell<Option<Rc<[CoveredPiece]>>>,
+    pub(crate) stored: RefCell<Option<Rc<[CoveredPiece]>>>,
     /// The newest is last.
     pieces: RefCell<VecDeque<Rc<PieceOffsets>>>,
     /// When it last grew, on the clock of `IndexCache`.
@@ -24,13 +24,13 @@ pub struct BaseOffsetCache {
 }
 
 impl BaseOffsetCache {
-    pub fn piece_at(&self, position: u64) -> Option<Rc<PieceOffsets>> {
+    pub(crate) fn piece_at(&self, position: u64) -> Option<Rc<PieceOffsets>> {
         let pieces = self.pieces.borrow();
         let found = pieces.iter().rfind(|it| it.bytes.contains(&position));
         found.cloned()
     }
 
-    pub fn insert(&self, piece: Rc<PieceOffsets>) {
+    pub(crate) fn insert(&self, piece: Rc<PieceOffsets>) {
         let mut pieces = self.pieces.borrow_mut();
         pieces.retain(|it| it.bytes.start != piece.bytes.start);
         if pieces.len() == MAX_PIECES {
@@ -39,7 +39,7 @@ impl BaseOffsetCache {
         pieces.push_back(piece);
     }
 
-    pub fn clear(&self) {
+    pub(crate) fn clear(&self) {
         self.stored.take();
         self.pieces.take();
     }
@@ -54,19 +54,19 @@ impl BaseOffsetCache {
 }
 
 /// The batches that were written to some bytes of a segment.
-pub struct PieceOffsets {
-    pub bytes: Range<u64>,
+pub(crate) struct PieceOffsets {
+    pub(crate) bytes: Range<u64>,
     /// Their positions and base offsets, in order. `None` if no checksum covers them.
-    pub batches: Option<Box<[(u64, i64)]>>,
+    pub(crate) batches: Option<Box<[(u64, i64)]>>,
 }
 
 impl PieceOffsets {
-    pub fn uncovered(bytes: Range<u64>) -> Self {
+    pub(crate) fn uncovered(bytes: Range<u64>) -> Self {
         let batches = None;
         Self { bytes, batches }
     }
 
-    pub fn contradicts(&self, position: u64, base_offset: i64) -> bool {
+    pub(crate) fn contradicts(&self, position: u64, base_offset: i64) -> bool {
         let batches = self.batches.as_ref();
         batches.is_some_and(|it| it.binary_search(&(position, base_offset)).is_err())
     }

@@ -27,42 +27,42 @@ const HEADER_WINDOW_BYTES: usize = 8 << 10;
 
 /// The result of a scan.
 #[derive(Debug)]
-pub struct ScanResult {
+pub(crate) struct ScanResult {
     /// The position after the last good batch.
-    pub position: u64,
+    pub(crate) position: u64,
     /// The offset after it.
-    pub next_offset: Offset,
+    pub(crate) next_offset: Offset,
     /// Epochs that began in the walked part, with the offset they began at.
-    pub epochs: Vec<(LeaderEpoch, Offset)>,
+    pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
     /// The last offset of the first batch.
-    pub first_last_offset: Option<Offset>,
+    pub(crate) first_last_offset: Option<Offset>,
     /// The CRC of the segment's first batch, if the walk began there.
-    pub first_crc: Option<FirstCrc>,
+    pub(crate) first_crc: Option<FirstCrc>,
     /// An index of the walked part.
-    pub index: SegmentIndex,
+    pub(crate) index: SegmentIndex,
     /// Why the scan stopped early.
-    pub stopped: Option<String>,
+    pub(crate) stopped: Option<String>,
 }
 
 /// Where a scan starts and what it expects there.
-pub struct ScanStart {
-    pub position: u64,
-    pub next_offset: Offset,
-    pub epoch: Option<LeaderEpoch>,
+pub(crate) struct ScanStart {
+    pub(crate) position: u64,
+    pub(crate) next_offset: Offset,
+    pub(crate) epoch: Option<LeaderEpoch>,
     /// Whether offset gaps are errors, as they are in an uncompacted log.
-    pub dense: bool,
+    pub(crate) dense: bool,
 }
 
 /// The bytes to scan: a segment file, optionally followed by an in-memory end.
-pub struct Source<'a> {
+pub(crate) struct Source<'a> {
     /// `None` when no byte of it was written.
-    pub file: Option<&'a File>,
+    pub(crate) file: Option<&'a File>,
     /// The bytes from `rest_at` on, whatever the file holds there.
-    pub rest: &'a [u8],
-    pub rest_at: u64,
+    pub(crate) rest: &'a [u8],
+    pub(crate) rest_at: u64,
     /// Sorted file ranges that are trusted. For a batch that overlaps one, only the header is
     /// checked.
-    pub known: &'a [Range<u64>],
+    pub(crate) known: &'a [Range<u64>],
 }
 
 impl Source<'_> {
@@ -129,7 +129,7 @@ impl Window<'_> {
 
 /// Walks the batches of a segment from one position to another. Memory is bounded, whatever
 /// lengths the bytes claim.
-pub async fn walk(
+pub(crate) async fn walk(
     source: &Source<'_>,
     segment_base: Offset,
     index_interval_bytes: u64,
@@ -148,7 +148,7 @@ pub async fn walk(
 }
 
 /// Like [`walk`], and calls `look` with each valid batch's header and marker.
-pub async fn walk_with(
+pub(crate) async fn walk_with(
     source: &Source<'_>,
     segment_base: Offset,
     index_interval_bytes: u64,
@@ -303,7 +303,10 @@ async fn checksum(window: &mut Window<'_>, position: u64, size: usize) -> io::Re
 }
 
 /// Searches every position in `within` for a batch with a valid CRC, regardless of its offsets.
-pub fn find_batch(file: &File, within: Range<u64>) -> LocalBoxFuture<'_, io::Result<Option<u64>>> {
+pub(crate) fn find_batch(
+    file: &File,
+    within: Range<u64>,
+) -> LocalBoxFuture<'_, io::Result<Option<u64>>> {
     Box::pin(async move {
         let source = Source {
             file: Some(file),

@@ -30,17 +30,17 @@ use crate::paths::MAX_SMALL_FILE_BYTES;
 /// The extension of the file.
 pub const EXTENSION: &str = "checksums";
 /// The ending of a file whose write was interrupted. It is never written again.
-pub const TEMPORARY_SUFFIX: &str = ".checksums.tmp";
+pub(crate) const TEMPORARY_SUFFIX: &str = ".checksums.tmp";
 pub const MAGIC: [u8; 4] = *b"CLSC";
-pub const FORMAT_VERSION: u16 = 1;
+pub(crate) const FORMAT_VERSION: u16 = 1;
 /// Magic, version, two bytes of zeros, CRC of what follows, base offset, covered from, count.
-pub const HEADER_BYTES: usize = 28;
+pub(crate) const HEADER_BYTES: usize = 28;
 /// End and checksum.
-pub const PIECE_ENTRY_BYTES: usize = 8;
+pub(crate) const PIECE_ENTRY_BYTES: usize = 8;
 /// A piece ends with the first batch that brings it to this size.
-pub const PIECE_BYTES: u32 = 1 << 20;
+pub(crate) const PIECE_BYTES: u32 = 1 << 20;
 /// What is wrong with a piece whose batches do not have its CRC.
-pub const DIFFER: &str = "the batch headers differ from the .checksums file";
+pub(crate) const DIFFER: &str = "the batch headers differ from the .checksums file";
 
 /// A run of batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,8 +70,7 @@ pub struct Checksums {
 
 impl Checksums {
     /// Batches are observed from this position on.
-    #[doc(hidden)]
-    pub fn new(covered_from: u64) -> Checksums {
+    pub(crate) fn new(covered_from: u64) -> Checksums {
         Checksums {
             covered_from: position(covered_from),
             pieces: Vec::new(),
@@ -124,7 +123,6 @@ impl Checksums {
     }
 
     /// No batch was observed.
-    #[doc(hidden)]
     pub fn is_empty(&self) -> bool {
         self.all().next().is_none()
     }
@@ -229,7 +227,7 @@ impl Checksums {
 
 /// Why a `.checksums` file is of no use.
 #[derive(Debug, thiserror::Error)]
-pub enum FileError {
+pub(crate) enum FileError {
     #[error(transparent)]
     Unreadable(io::Error),
     #[error("{0}")]
@@ -250,7 +248,7 @@ async fn read(storage: &Storage, segment: &Segment) -> Result<Option<Checksums>,
 }
 
 /// Like `read`, but a file that was written for a segment of another length is an error too.
-pub fn read_fitting<'a>(
+pub(crate) fn read_fitting<'a>(
     storage: &'a Storage,
     segment: &'a Segment,
 ) -> LocalBoxFuture<'a, Result<Option<Checksums>, FileError>> {
@@ -266,7 +264,7 @@ pub fn read_fitting<'a>(
 }
 
 /// The pieces of what `read` returns.
-pub async fn read_pieces(
+pub(crate) async fn read_pieces(
     storage: &Storage,
     segment: &Segment,
 ) -> Result<Vec<CoveredPiece>, FileError> {

@@ -14,7 +14,7 @@ pub struct FirstCrc {
 }
 
 impl FirstCrc {
-    pub fn of(crc: u32) -> Self {
+    pub(crate) fn of(crc: u32) -> Self {
         Self {
             written: crc,
             cleaned: crc,
@@ -22,7 +22,7 @@ impl FirstCrc {
     }
 
     /// Checks the CRC of the intact batch at the start of the file.
-    pub fn check(self, found: u32) -> Result<(), String> {
+    pub(crate) fn check(self, found: u32) -> Result<(), String> {
         if [self.written, self.cleaned].contains(&found) || is_planted(Canary::FirstCrcNotChecked) {
             return Ok(());
         }

@@ -7,8 +7,8 @@
 
 use corelog_protocol::Offset;
 
-pub const OFFSET_ENTRY_BYTES: usize = 8;
-pub const TIME_ENTRY_BYTES: usize = 12;
+pub(crate) const OFFSET_ENTRY_BYTES: usize = 8;
+pub(crate) const TIME_ENTRY_BYTES: usize = 12;
 
 /// Both indexes of a segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub struct SegmentIndex {
 }
 
 impl SegmentIndex {
-    pub fn new(base_offset: Offset, interval_bytes: u64) -> SegmentIndex {
+    pub(crate) fn new(base_offset: Offset, interval_bytes: u64) -> SegmentIndex {
         SegmentIndex {
             base_offset,
             interval_bytes,
@@ -40,7 +40,13 @@ impl SegmentIndex {
 
     /// Records a batch appended at `position`.
     #[inline]
-    pub fn observe(&mut self, position: u64, size: usize, last_offset: Offset, max_timestamp: i64) {
+    pub(crate) fn observe(
+        &mut self,
+        position: u64,
+        size: usize,
+        last_offset: Offset,
+        max_timestamp: i64,
+    ) {
         let relative = self.relative(last_offset);
         let is_later = self.largest_timestamp.map(|it| max_timestamp > it.0);
         if is_later != Some(false) {
@@ -60,7 +66,7 @@ impl SegmentIndex {
     }
 
     /// The time entry that Kafka adds when a segment is closed.
-    pub fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         self.add_time_entry();
     }
 
@@ -94,12 +100,12 @@ impl SegmentIndex {
     }
 
     /// The offset entries in memory, and those that `SegmentIndex::split_below` has removed.
-    pub fn entry_counts(&self) -> (usize, usize) {
+    pub(crate) fn entry_counts(&self) -> (usize, usize) {
         (self.offsets.len(), self.evicted)
     }
 
     /// Bytes that the entries take.
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         self.offsets.capacity() * size_of::<(u32, u32)>()
             + self.times.capacity() * size_of::<(i64, u32)>()
     }
@@ -113,7 +119,7 @@ impl SegmentIndex {
     }
 
     /// Appends the entries of `newer` that follow the last entry here.
-    pub fn append(&mut self, newer: &SegmentIndex) {
+    pub(crate) fn append(&mut self, newer: &SegmentIndex) {
         let last = self.offsets.last().copied();
         let after =
             |entry: &&(u32, u32)| last.is_none_or(|last| entry.0 > last.0 && entry.1 > last.1);
@@ -184,11 +190,11 @@ impl SegmentIndex {
         self.largest_timestamp.map(|(timestamp, _)| timestamp)
     }
 
-    pub fn interval_bytes(&self) -> u64 {
+    pub(crate) fn interval_bytes(&self) -> u64 {
         self.interval_bytes
     }
 
-    pub fn offset_index_bytes(&self) -> u64 {
+    pub(crate) fn offset_index_bytes(&self) -> u64 {
         ((self.evicted + self.offsets.len()) * OFFSET_ENTRY_BYTES) as u64
     }
 

@@ -13,7 +13,7 @@ use super::Segment;
 const MAX_PLACES: usize = 256;
 
 /// The segment, position and base offset of a batch.
-pub type BatchPlace = (Rc<Segment>, u64, Offset);
+pub(crate) type BatchPlace = (Rc<Segment>, u64, Offset);
 
 #[derive(Default)]
 pub(crate) struct KnownPlaces(RefCell<VecDeque<KnownPlace>>);

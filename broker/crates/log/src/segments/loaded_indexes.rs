@@ -12,7 +12,7 @@ use corelog_runtime::Storage;
 use super::segment::Segment;
 use crate::transactions::TransactionIndex;
 
-pub struct IndexCache {
+pub(crate) struct IndexCache {
     storage: Storage,
     limit: usize,
     /// Counts uses, from 1.
@@ -34,12 +34,12 @@ impl IndexCache {
     }
 
     /// Bytes of the indexes counted here.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes.get()
     }
 
     /// Loads a segment's index for a lookup.
-    pub async fn load(&self, segment: &Rc<Segment>) {
+    pub(crate) async fn load(&self, segment: &Rc<Segment>) {
         segment.load_index(&self.storage).await;
         self.mark_used(segment);
     }
@@ -55,7 +55,7 @@ impl IndexCache {
 
     /// The time from which retention and the compaction lag count: the segment's largest timestamp,
     /// or its last append if it has none.
-    pub async fn newest_time(&self, segment: &Rc<Segment>) -> Option<i64> {
+    pub(crate) async fn newest_time(&self, segment: &Rc<Segment>) -> Option<i64> {
         match self.largest_timestamp(segment).await? {
             ..0 => segment.last_append_ms(&self.storage).await,
             largest => Some(largest),
@@ -68,7 +68,7 @@ impl IndexCache {
 
     /// Marks a closed segment's index as recently used, and evicts others beyond the limit. Ignores
     /// a segment that is not fully written out, whose index would be reloaded from stale data.
-    pub fn mark_used(&self, segment: &Rc<Segment>) {
+    pub(crate) fn mark_used(&self, segment: &Rc<Segment>) {
         if !segment.may_evict_index() {
             return;
         }
@@ -84,7 +84,7 @@ impl IndexCache {
     }
 
     /// Counts what was added to a segment's cache of base offsets.
-    pub fn touch_base_offsets(&self, segment: &Rc<Segment>) {
+    pub(crate) fn touch_base_offsets(&self, segment: &Rc<Segment>) {
         let cache = &segment.base_offsets;
         let loaded = Loaded::BaseOffsets(Rc::downgrade(segment));
         self.track(loaded, &cache.used, cache.memory_bytes());

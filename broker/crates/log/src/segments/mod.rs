@@ -5,7 +5,7 @@
 
 mod base_offsets;
 mod batch_scan;
-pub mod checksums;
+pub(crate) mod checksums;
 mod evictions;
 mod first_crc;
 mod index;
@@ -19,34 +19,33 @@ mod write_times;
 
 use std::rc::Rc;
 
-pub use base_offsets::PieceOffsets;
-pub use batch_scan::{ScanResult, ScanStart, Source, find_batch, walk, walk_with};
-pub use checksums::Checksums;
-pub use first_crc::FirstCrc;
-pub use index::{OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES};
-pub use known_places::BatchPlace;
+pub(crate) use base_offsets::PieceOffsets;
+pub(crate) use batch_scan::{ScanResult, ScanStart, Source, find_batch, walk, walk_with};
+pub(crate) use checksums::Checksums;
+pub(crate) use first_crc::FirstCrc;
+pub use index::SegmentIndex;
+pub(crate) use index::{OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES};
+pub(crate) use known_places::BatchPlace;
 use known_places::KnownPlaces;
-pub use loaded_indexes::IndexCache;
-pub use open_files::{FileGuard, OpenFiles};
-pub(crate) use ranges::Consumed;
-pub use ranges::{RangeClaim, RangeRead, SegmentRange, SegmentRanges};
-pub use removal::{DELETED_SUFFIX, SegmentDeleter};
-pub use segment::{
-    MAX_SEGMENT_BYTES, SIDECAR_EXTENSIONS, Segment, base_offset_of, log_file_name, was_never_used,
-};
+pub(crate) use loaded_indexes::IndexCache;
+pub(crate) use open_files::{FileGuard, OpenFiles};
+pub(crate) use ranges::{Consumed, RangeClaim, RangeRead, SegmentRange, SegmentRanges};
+pub(crate) use removal::{DELETED_SUFFIX, SegmentDeleter};
+pub(crate) use segment::{MAX_SEGMENT_BYTES, Segment, was_never_used};
+pub use segment::{SIDECAR_EXTENSIONS, base_offset_of, log_file_name};
 
 use super::resources::Resources;
 
 /// What the segments of a shard share.
-pub struct Segments {
-    pub open_files: Rc<OpenFiles>,
-    pub indexes: IndexCache,
+pub(crate) struct Segments {
+    pub(crate) open_files: Rc<OpenFiles>,
+    pub(crate) indexes: IndexCache,
     pub(crate) known_places: KnownPlaces,
-    pub removal: Rc<SegmentDeleter>,
+    pub(crate) removal: Rc<SegmentDeleter>,
 }
 
 impl Segments {
-    pub fn new(resources: &Rc<Resources>) -> Rc<Segments> {
+    pub(crate) fn new(resources: &Rc<Resources>) -> Rc<Segments> {
         let options = &resources.options;
         let open_files = OpenFiles::new(options.open_files);
         let unused = Rc::clone(&open_files);

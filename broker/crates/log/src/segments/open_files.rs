@@ -23,7 +23,7 @@ use crate::options::OPENED_AT_ONCE;
 const LEAST: usize = 4;
 
 /// The open segment files of one shard.
-pub struct OpenFiles {
+pub(crate) struct OpenFiles {
     limit: usize,
     /// The slots of files that are open or being opened. Those of dropped segments are pruned
     /// lazily.
@@ -66,7 +66,7 @@ impl FileSlot {
 }
 
 impl OpenFiles {
-    pub fn new(limit: usize) -> Rc<OpenFiles> {
+    pub(crate) fn new(limit: usize) -> Rc<OpenFiles> {
         Rc::new(OpenFiles {
             limit: limit.max(LEAST),
             slots: RefCell::default(),
@@ -83,7 +83,7 @@ impl OpenFiles {
     }
 
     /// Files that are open now.
-    pub fn open(&self) -> usize {
+    pub(crate) fn open(&self) -> usize {
         let slots = self.slots.borrow();
         let open = |slot: &&Weak<FileSlot>| {
             slot.upgrade()
@@ -161,7 +161,7 @@ pub(crate) struct SegmentFile {
 
 /// A segment's file that stays open for as long as this is held.
 #[derive(Clone)]
-pub struct FileGuard {
+pub(crate) struct FileGuard {
     file: Rc<File>,
     open_files: Rc<OpenFiles>,
 }

@@ -21,7 +21,7 @@ use crate::ReadError;
 use crate::resources::{CachedLog, IsAwaited, RangeEntry, Resources};
 
 #[derive(Default)]
-pub struct SegmentRanges {
+pub(crate) struct SegmentRanges {
     /// They do not overlap.
     by_end: RefCell<BTreeMap<u64, Rc<SegmentRange>>>,
     is_file_identified: Cell<bool>,
@@ -29,18 +29,18 @@ pub struct SegmentRanges {
 }
 
 /// The disk read that fills a range.
-pub struct RangeRead {
-    pub bytes: Range<u64>,
+pub(crate) struct RangeRead {
+    pub(crate) bytes: Range<u64>,
     /// Without memory for all its bytes, the range is not cached.
-    pub charge: Option<Charge>,
+    pub(crate) charge: Option<Charge>,
     /// The disk scheduler's wait, if the read yields to commits.
-    pub admission: Option<LocalBoxFuture<'static, ()>>,
-    pub read: LocalBoxFuture<'static, Result<ReadBuffer, ReadError>>,
+    pub(crate) admission: Option<LocalBoxFuture<'static, ()>>,
+    pub(crate) read: LocalBoxFuture<'static, Result<ReadBuffer, ReadError>>,
 }
 
 impl SegmentRanges {
     /// The range that holds `position`, or else where the next one begins.
-    pub fn at(&self, position: u64) -> Result<Rc<SegmentRange>, u64> {
+    pub(crate) fn at(&self, position: u64) -> Result<Rc<SegmentRange>, u64> {
         match self.by_end.borrow().range(position + 1..).next() {
             Some((_, range)) if range.bytes.start <= position => Ok(Rc::clone(range)),
             next => Err(next.map_or(u64::MAX, |(_, range)| range.bytes.start)),
@@ -48,7 +48,7 @@ impl SegmentRanges {
     }
 
     /// Whether a consumer has read `position` from a range that has been evicted since.
-    pub fn was_evicted(&self, position: u64) -> bool {
+    pub(crate) fn was_evicted(&self, position: u64) -> bool {
         self.evictions.borrow().contains(position)
     }
 
@@ -72,7 +72,11 @@ impl SegmentRanges {
     }
 
     /// Starts the read of bytes that no range holds. Dropping the range cancels it.
-    pub fn start(self: &Rc<Self>, resources: &Resources, read: RangeRead) -> Rc<SegmentRange> {
+    pub(crate) fn start(
+        self: &Rc<Self>,
+        resources: &Resources,
+        read: RangeRead,
+    ) -> Rc<SegmentRange> {
         let RangeRead {
             bytes,
             charge,
@@ -131,11 +135,11 @@ impl SegmentRanges {
     }
 
     /// Whether the file's first batch has shown that `position` is cached from the right file.
-    pub fn is_identified_at(&self, position: u64) -> bool {
+    pub(crate) fn is_identified_at(&self, position: u64) -> bool {
         self.is_file_identified.get() && self.at(position).is_ok()
     }
 
-    pub fn mark_identified(&self) {
+    pub(crate) fn mark_identified(&self) {
         self.is_file_identified.set(true);
     }
 
@@ -148,8 +152,8 @@ impl SegmentRanges {
 }
 
 /// The bytes of one disk read. Whoever holds it keeps its memory, even after its eviction.
-pub struct SegmentRange {
-    pub bytes: Range<u64>,
+pub(crate) struct SegmentRange {
+    pub(crate) bytes: Range<u64>,
     owner: Weak<SegmentRanges>,
     pool: BufferPool,
     task: Cell<Option<Task<()>>>,
@@ -178,34 +182,34 @@ pub(crate) struct Consumed {
 
 impl SegmentRange {
     /// Ends the wait for the disk scheduler, for a reader that does not yield to commits.
-    pub fn admit(&self) {
+    pub(crate) fn admit(&self) {
         self.admitted.set();
     }
 
-    pub async fn wait_for_read(&self) {
+    pub(crate) async fn wait_for_read(&self) {
         self.ended.wait().await;
     }
 
     /// Its part of `wanted`, which must begin in it. `None` unless the read has succeeded.
-    pub fn slice(&self, wanted: Range<u64>) -> Option<ReadBuffer> {
+    pub(crate) fn slice(&self, wanted: Range<u64>) -> Option<ReadBuffer> {
         let Range { start, end } = self.bytes;
         let part = (wanted.start - start) as usize..(wanted.end.min(end) - start) as usize;
         Some(self.buffer.get()?.slice(part))
     }
 
     /// Only one reader gets the error. The others read again.
-    pub fn take_error(&self) -> Option<ReadError> {
+    pub(crate) fn take_error(&self) -> Option<ReadError> {
         self.error.take().map(|error| *error)
     }
 
     #[inline]
-    pub fn is_verified(&self, bytes: Range<u64>) -> bool {
+    pub(crate) fn is_verified(&self, bytes: Range<u64>) -> bool {
         let (start, end) = self.verified.get();
         start <= bytes.start && bytes.end <= end
     }
 
     /// Notes that these bytes of this very buffer were part of batches with the right CRC.
-    pub fn mark_verified(&self, bytes: Range<u64>) {
+    pub(crate) fn mark_verified(&self, bytes: Range<u64>) {
         self.verified.update(
             |(start, end)| match bytes.start <= end && start <= bytes.end {
                 true => (start.min(bytes.start), end.max(bytes.end)),
@@ -238,7 +242,7 @@ impl SegmentRange {
     }
 
     /// Tells the cache that a reader is about to take it, and whether it is to `keep` it afterwards.
-    pub fn claim(self: &Rc<Self>, keep: bool) -> RangeClaim {
+    pub(crate) fn claim(self: &Rc<Self>, keep: bool) -> RangeClaim {
         self.is_kept.update(|is_kept| is_kept || keep);
         if self.claims.replace(self.claims.get() + 1) == 0 {
             self.touch(true);
@@ -268,7 +272,7 @@ impl SegmentRange {
     }
 
     /// Takes it out of the cache.
-    pub fn evict(&self) {
+    pub(crate) fn evict(&self) {
         if self.entry.take().is_some()
             && let Some(owner) = self.owner.upgrade()
         {
@@ -282,11 +286,11 @@ impl SegmentRange {
 }
 
 /// Makes a range outlast those that have been read. It holds no memory.
-pub struct RangeClaim(Weak<SegmentRange>);
+pub(crate) struct RangeClaim(Weak<SegmentRange>);
 
 impl RangeClaim {
     /// The size of the range, or 0 if it has gone.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.0
             .upgrade()
             .map_or(0, |it| (it.bytes.end - it.bytes.start) as usize)

@@ -30,7 +30,7 @@ use crate::options::EMPTIED_SHARE;
 use crate::resources::Resources;
 
 /// Kafka's suffix for a file that is about to be removed.
-pub const DELETED_SUFFIX: &str = "deleted";
+pub(crate) const DELETED_SUFFIX: &str = "deleted";
 /// Freeing this many bytes counts as much as writing one.
 const BYTES_PER_WRITTEN_BYTE: u64 = 4;
 /// A step frees at least the lag divided by this. On a busy disk each step waits behind an fsync, so
@@ -50,7 +50,7 @@ const MAX_BATCH_SEGMENTS: usize = 64;
 const FILES_PER_SEGMENT: usize = 1 + SIDECAR_EXTENSIONS.len();
 
 /// A shard's queue of files to delete.
-pub struct SegmentDeleter {
+pub(crate) struct SegmentDeleter {
     resources: Rc<Resources>,
     retired: RefCell<VecDeque<Retired>>,
     waiting: RefCell<Waiting>,
@@ -151,13 +151,13 @@ impl SegmentDeleter {
     }
 
     /// Schedules the deletion of a file left by an earlier run.
-    pub fn take_over(&self, path: PathBuf) {
+    pub(crate) fn take_over(&self, path: PathBuf) {
         self.remove_at(now(), path, None);
     }
 
     /// Queues an unlinked, unused file for gradual truncation. A file with another hard link is
     /// only closed.
-    pub fn empty(&self, file: File) -> LocalBoxFuture<'_, io::Result<()>> {
+    pub(crate) fn empty(&self, file: File) -> LocalBoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
             let is_linked = file.links().await.map_or(true, |links| links > 0);
             if !is_linked {
@@ -199,7 +199,7 @@ impl SegmentDeleter {
     }
 
     /// Wakes the task, so that it notices that the logs have stopped.
-    pub fn wake(&self) {
+    pub(crate) fn wake(&self) {
         self.work.notify_waiters();
     }
 
@@ -214,7 +214,7 @@ impl SegmentDeleter {
     }
 
     /// Nothing is renamed or removed for as long as this is held.
-    pub async fn pause_deletions(&self) -> Permit {
+    pub(crate) async fn pause_deletions(&self) -> Permit {
         self.at_work.acquire(1).await
     }
 
@@ -249,7 +249,7 @@ impl SegmentDeleter {
 /// The background task.
 impl SegmentDeleter {
     /// Renames and removes, until the logs stop.
-    pub async fn run(self: Rc<Self>) {
+    pub(crate) async fn run(self: Rc<Self>) {
         let lifecycle = &self.resources.lifecycle;
         let mut appended_when_idle = appended(&self.resources);
         while !lifecycle.is_stopped() {
@@ -389,7 +389,7 @@ impl SegmentDeleter {
     }
 
     /// Renames a segment's files to `.deleted`, which frees their names for a new segment.
-    pub async fn rename(&self, segment: &Rc<Segment>, remove_at: Instant) -> io::Result<()> {
+    pub(crate) async fn rename(&self, segment: &Rc<Segment>, remove_at: Instant) -> io::Result<()> {
         let storage = &self.resources.storage;
         segment.forbid_reopening();
         if let Err(error) = segment.close().await {
@@ -482,7 +482,7 @@ impl SegmentDeleter {
 
     /// Unlinks an unused file of a directory that is being removed, and queues it for gradual
     /// truncation.
-    pub async fn remove_and_empty(&self, path: &Path) -> io::Result<()> {
+    pub(crate) async fn remove_and_empty(&self, path: &Path) -> io::Result<()> {
         let storage = &self.resources.storage;
         let opened = storage.open(path, OpenMode::ReadWrite).await;
         storage.remove_file(path).await?;

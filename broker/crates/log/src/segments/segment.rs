@@ -27,7 +27,7 @@ use super::write_times::WriteTimes;
 use crate::transactions;
 
 /// Positions in Kafka's indexes are 32-bit and signed.
-pub const MAX_SEGMENT_BYTES: u64 = i32::MAX as u64;
+pub(crate) const MAX_SEGMENT_BYTES: u64 = i32::MAX as u64;
 
 /// The extensions of a segment's sidecar files, which are deleted with it.
 pub const SIDECAR_EXTENSIONS: [&str; 4] = [
@@ -53,7 +53,11 @@ pub fn base_offset_of(file_name: &str) -> Option<Offset> {
 
 /// Whether a segment file never received a batch: it is empty, or consists of whole blocks of
 /// zeros.
-pub async fn was_never_used(storage: &Storage, path: &Path, length: u64) -> io::Result<bool> {
+pub(crate) async fn was_never_used(
+    storage: &Storage,
+    path: &Path,
+    length: u64,
+) -> io::Result<bool> {
     if !length.is_multiple_of(BLOCK as u64) {
         return Ok(false);
     }
@@ -73,7 +77,7 @@ pub async fn was_never_used(storage: &Storage, path: &Path, length: u64) -> io::
 
 /// A segment of one partition, shared by its tail, readers and write-outs.
 #[repr(C)]
-pub struct Segment {
+pub(crate) struct Segment {
     // Every append reads these, so they lie together.
     base_offset: Offset,
     /// Bytes appended, those still in memory included.
@@ -93,8 +97,8 @@ pub struct Segment {
     /// The maximum timestamp of the first batch, read lazily.
     first_timestamp: Cell<Option<i64>>,
     /// Empty while the `.checksums` file has them.
-    pub checksums: RefCell<Checksums>,
-    pub index: RefCell<SegmentIndex>,
+    pub(crate) checksums: RefCell<Checksums>,
+    pub(crate) index: RefCell<SegmentIndex>,
     pub(crate) write_times: WriteTimes,
 
     // The others are seldom read.
@@ -103,7 +107,7 @@ pub struct Segment {
     /// This segment's fraction of `segment.jitter.ms`, in units of 2^-32.
     jitter: u32,
     /// `None` if it was found on disk without a manifest.
-    pub first_crc: Cell<Option<FirstCrc>>,
+    pub(crate) first_crc: Cell<Option<FirstCrc>>,
     /// The number of modifications of the file, and how many of them are fsynced.
     changes: Cell<u64>,
     synced_changes: Cell<u64>,
@@ -112,8 +116,8 @@ pub struct Segment {
     syncing: Semaphore,
     allocating: Semaphore,
     /// The scrub has looked for batches without checksums.
-    pub are_checksums_examined: Cell<bool>,
-    pub base_offsets: BaseOffsetCache,
+    pub(crate) are_checksums_examined: Cell<bool>,
+    pub(crate) base_offsets: BaseOffsetCache,
     /// When the index was last used, on the clock of `IndexCache`.
     pub(crate) index_used: Cell<u64>,
     /// The valid bytes it had when it was found on disk.
@@ -132,7 +136,7 @@ pub struct Segment {
 
 impl Segment {
     /// A segment that does not exist yet.
-    pub fn create(
+    pub(crate) fn create(
         open_files: &Rc<OpenFiles>,
         dir: &Path,
         base_offset: Offset,
@@ -174,7 +178,7 @@ impl Segment {
     }
 
     /// A segment found on disk, whose valid bytes end at `size`.
-    pub fn existing(
+    pub(crate) fn existing(
         open_files: &Rc<OpenFiles>,
         dir: &Path,
         base_offset: Offset,
@@ -198,7 +202,7 @@ impl Segment {
     }
 
     /// The segment that follows this one in its directory; it does not exist yet.
-    pub fn next_segment(&self, base_offset: Offset, index_interval_bytes: u64) -> Segment {
+    pub(crate) fn next_segment(&self, base_offset: Offset, index_interval_bytes: u64) -> Segment {
         let dir = self.dir();
         Segment::create(
             self.file.open_files(),
@@ -224,21 +228,21 @@ impl Segment {
     }
 
     #[inline]
-    pub fn base_offset(&self) -> Offset {
+    pub(crate) fn base_offset(&self) -> Offset {
         self.base_offset
     }
 
     #[inline]
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
     #[inline]
-    pub fn size(&self) -> u64 {
+    pub(crate) fn size(&self) -> u64 {
         self.size.get()
     }
 
-    pub fn is_sealed(&self) -> bool {
+    pub(crate) fn is_sealed(&self) -> bool {
         self.sealed.get()
     }
 
@@ -251,7 +255,7 @@ impl Segment {
     }
 
     /// All of the closed segment is in its file.
-    pub fn written_out(&self) {
+    pub(crate) fn written_out(&self) {
         self.is_partly_in_memory.set(false);
     }
 
@@ -285,13 +289,13 @@ impl Segment {
     /// Checks the CRC of the intact batch at the start of the file against the one that was written
     /// there.
     #[inline]
-    pub fn check_first_crc(&self, found: u32) -> Result<(), String> {
+    pub(crate) fn check_first_crc(&self, found: u32) -> Result<(), String> {
         self.first_crc.get().map_or(Ok(()), |it| it.check(found))
     }
 
     /// Returns the open file, opening it if needed and creating it unless the segment is closed. A
     /// retired segment is never reopened, because its path may have been reused.
-    pub async fn file(&self, storage: &Storage) -> io::Result<FileGuard> {
+    pub(crate) async fn file(&self, storage: &Storage) -> io::Result<FileGuard> {
         if self.retired.get() {
             return self
                 .file
@@ -307,7 +311,7 @@ impl Segment {
     }
 
     #[inline]
-    pub fn is_retired(&self) -> bool {
+    pub(crate) fn is_retired(&self) -> bool {
         self.retired.get()
     }
 
@@ -323,7 +327,7 @@ impl Segment {
     }
 
     /// The cached ranges of the file as it is now.
-    pub fn ranges(&self) -> Rc<SegmentRanges> {
+    pub(crate) fn ranges(&self) -> Rc<SegmentRanges> {
         match self.is_retired() {
             true => Rc::default(),
             false => Rc::clone(self.ranges.borrow_mut().get_or_insert_default()),
@@ -348,17 +352,17 @@ impl Segment {
     }
 
     /// Closes the file unless it is in use.
-    pub async fn close(&self) -> io::Result<()> {
+    pub(crate) async fn close(&self) -> io::Result<()> {
         self.file.close().await
     }
 
     /// The file of a segment that was retired, unless it is closed or it is in use.
-    pub fn take_file(&self) -> Option<File> {
+    pub(crate) fn take_file(&self) -> Option<File> {
         self.file.take()
     }
 
     #[inline]
-    pub fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.file.is_open()
     }
 
@@ -384,7 +388,7 @@ impl Segment {
     }
 
     /// The largest timestamp of the first batch, which lies in the file; read once.
-    pub async fn first_timestamp(&self, storage: &Storage) -> Option<i64> {
+    pub(crate) async fn first_timestamp(&self, storage: &Storage) -> Option<i64> {
         if let Some(known) = self.first_timestamp.get() {
             return Some(known);
         }
@@ -406,7 +410,7 @@ impl Segment {
 
     /// The segment's creation time in wall-clock milliseconds, if known. For a loaded segment this
     /// is its first batch's timestamp, once read, or else the file's creation time.
-    pub fn created_at_ms(&self) -> Option<i64> {
+    pub(crate) fn created_at_ms(&self) -> Option<i64> {
         match self.first_timestamp.get() {
             Some(..0) => self.write_times.created_ms.get(),
             first => first.or(self.first_append_ms.get()),
@@ -419,24 +423,24 @@ impl Segment {
     }
 
     /// Batches were appended since the segment was opened.
-    pub fn was_appended_to(&self) -> bool {
+    pub(crate) fn was_appended_to(&self) -> bool {
         self.first_append_ms.get().is_some()
     }
 
     /// The path and contents of a closed segment's checksums file, if any of the segment was
     /// appended since it was opened.
-    pub fn checksums_file(&self) -> Option<(PathBuf, Vec<u8>)> {
+    pub(crate) fn checksums_file(&self) -> Option<(PathBuf, Vec<u8>)> {
         let checksums = self.checksums.borrow();
         let path = self.path.with_extension(checksums::EXTENSION);
         (!checksums.is_empty()).then(|| (path, checksums.encode(self.base_offset)))
     }
 
-    pub fn may_lack_checksums(&self) -> bool {
+    pub(crate) fn may_lack_checksums(&self) -> bool {
         !self.are_checksums_examined.get() && self.checksums.borrow().covered_from() > 0
     }
 
     /// Frees a closed segment's checksums. Reads need them until their file is written.
-    pub fn release_checksums(&self) {
+    pub(crate) fn release_checksums(&self) {
         if self.is_sealed() {
             self.checksums.replace(Checksums::new(self.size.get()));
         }

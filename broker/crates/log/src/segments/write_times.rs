@@ -20,7 +20,7 @@ pub(crate) struct WriteTimes {
 
 impl Segment {
     /// `None` if the file's times cannot be read.
-    pub async fn last_append_ms(&self, storage: &Storage) -> Option<i64> {
+    pub(crate) async fn last_append_ms(&self, storage: &Storage) -> Option<i64> {
         if self.write_times.last_append_ms.get().is_none() {
             self.load_write_times(storage).await?;
         }
@@ -44,7 +44,7 @@ impl Segment {
     }
 
     /// Sets the file's modification time to the last append. A failure only delays retention.
-    pub async fn save_last_append(&self, storage: &Storage) {
+    pub(crate) async fn save_last_append(&self, storage: &Storage) {
         if let Some(time) = self.write_times.last_append_ms.get()
             && !self.is_retired()
             && let Err(error) = storage.set_modified(self.path(), time).await

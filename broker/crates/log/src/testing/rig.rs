@@ -10,7 +10,7 @@ use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{
     Compression, Durability, LeaderEpoch, PartitionIndex, ShardId, Timestamp, TopicId,
 };
-use corelog_runtime::{Permit, BufferPool, Simulator, Storage, spawn};
+use corelog_runtime::{BufferPool, Permit, Simulator, Storage, spawn};
 use corelog_types::TopicPartition;
 
 use crate::{

@@ -465,7 +465,7 @@ pub(crate) async fn try_append_one(
 }
 
 /// Appends to every log that is open, and waits until all of it is durable.
-pub async fn append_durably(
+pub(crate) async fn append_durably(
     rig: &Rig,
     models: &[Rc<RefCell<Model>>],
     random: &mut StdRng,

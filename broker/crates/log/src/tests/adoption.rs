@@ -187,7 +187,7 @@ fn epochs_do_not_fall_behind_those_of_an_adopted_log() {
             let rig = opened(disk.clone()).await;
             append_durably(&rig, "more").await;
             assert_eq!(rig.logs[&0].log_end_offset().get(), 3001 + round);
-            assert_eq!(rig.logs[&0].latest_epoch(), Some(LeaderEpoch::new(7)));
+            assert_eq!(latest_epoch(&rig.logs[&0]), Some(LeaderEpoch::new(7)));
         });
         simulator.kill();
     }
@@ -208,7 +208,7 @@ fn a_foreign_log_without_records_has_the_epoch_of_its_last_leader() {
     simulator.run(async {
         let rig = opened(simulated).await;
         assert_eq!(rig.logs[&0].log_end_offset(), Offset::new(1000));
-        assert_eq!(rig.logs[&0].latest_epoch(), Some(LeaderEpoch::new(4)));
+        assert_eq!(latest_epoch(&rig.logs[&0]), Some(LeaderEpoch::new(4)));
     });
 }
 
@@ -395,4 +395,8 @@ fn a_partition_that_the_metadata_forgot_for_one_start_is_not_opened_as_if_it_wer
         assert_eq!(suspect.topic_partition, partition(0));
         assert!(suspect.reason.contains("set-aside-1"), "{}", suspect.reason);
     }
+}
+
+fn latest_epoch(log: &crate::PartitionLog) -> Option<LeaderEpoch> {
+    log.with_epochs(|epochs| epochs.last().map(|(epoch, _)| *epoch))
 }

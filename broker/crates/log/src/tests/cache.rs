@@ -221,7 +221,7 @@ fn the_bookkeeping_of_tiny_batches_counts_against_the_budget() {
         }
         let state = log.state();
         let batches = &state.tail().batches;
-        let all = log.memory_bytes() + batches.len() * size_of_val(&batches[0]);
+        let all = log.state().tail().memory_bytes() + batches.len() * size_of_val(&batches[0]);
         assert!((MIB / 2..=MIB).contains(&all), "{all} bytes");
     });
 }

@@ -365,7 +365,7 @@ fn a_partition_that_is_idle_at_its_checkpoint_has_no_file_open_and_little_memory
         );
         // Cached records are free for the asking.
         rig.shard.resources().memory.cache.make_room(MEMORY);
-        let rest = rig.logs[&IDLE].memory_bytes();
+        let rest = rig.logs[&IDLE].state().tail().memory_bytes();
         let idle = pool.in_use().saturating_sub(rest) / IDLE;
         assert!(idle <= 4096, "an idle partition holds {idle} bytes");
         assert!(rest > 0);

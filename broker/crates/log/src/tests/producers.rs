@@ -162,7 +162,11 @@ async fn check_recent_batches(
         for (age, batch) in newest_first.take(REMEMBERED + 1).enumerate() {
             let (sequence, delta) = (Sequence::new(batch.sequence), batch.records - 1);
             let is_recent = async |sequence, delta| {
-                delta >= 0 && log.is_recent_batch(id, sequence, delta).await.unwrap()
+                delta >= 0
+                    && log
+                        .is_recent_batch(id, sequence, delta, |_| Ok::<_, crate::ReadError>(None))
+                        .await
+                        .unwrap()
             };
             // A truncation may leave fewer than five runs.
             let is_provable = batch.offset >= log.log_start_offset().get()

@@ -6,7 +6,7 @@ use crc32c::crc32c_append;
 /// The extension of a transaction index file.
 pub const EXTENSION: &str = "txnindex";
 /// A version, which is 0, and four numbers.
-pub const ENTRY_BYTES: usize = 34;
+pub(crate) const ENTRY_BYTES: usize = 34;
 
 /// An aborted transaction: one entry of a transaction index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -32,8 +32,7 @@ impl Checkpointed {
         self.end == Offset::MAX
     }
 
-    #[doc(hidden)]
-    pub fn put(&self, bytes: &mut Vec<u8>) {
+    pub(crate) fn put(&self, bytes: &mut Vec<u8>) {
         bytes.extend_from_slice(&self.end.get().to_le_bytes());
         let lists = u32::try_from(self.lists.len()).expect("each is a file");
         bytes.extend_from_slice(&lists.to_le_bytes());
@@ -47,8 +46,7 @@ impl Checkpointed {
     }
 
     /// Reads what [`Checkpointed::put`] wrote.
-    #[doc(hidden)]
-    pub fn take(fields: &mut FieldReader<'_>) -> Option<Checkpointed> {
+    pub(crate) fn take(fields: &mut FieldReader<'_>) -> Option<Checkpointed> {
         let end = fields.offset()?;
         let mut lists = BTreeMap::new();
         for _ in 0..fields.u32()? {

@@ -6,7 +6,7 @@ use corelog_protocol::{Offset, ProducerId};
 use super::{Aborted, Checkpointed, Summary};
 
 /// The checkpointed state of a log with one transaction index.
-pub fn example_transactions() -> Checkpointed {
+pub(crate) fn example_transactions() -> Checkpointed {
     let mut summary = Summary::default();
     summary.push(&aborted(7, 90, 110, 105));
     summary.push(&aborted(9, 105, 140, 141));

@@ -19,7 +19,7 @@ use corelog_runtime::{Permit, Semaphore};
 use super::{Aborted, EXTENSION, Summary};
 
 /// The transaction index of one segment.
-pub struct TransactionIndex {
+pub(crate) struct TransactionIndex {
     path: PathBuf,
     /// The first entries, which only the file holds.
     evicted: Cell<Summary>,
@@ -33,7 +33,7 @@ pub struct TransactionIndex {
     retired: Cell<bool>,
     loading: Semaphore,
     /// When it was last used, on the clock of `IndexCache`.
-    pub used: Cell<u64>,
+    pub(crate) used: Cell<u64>,
 }
 
 /// Entries to append to an index file.
@@ -48,7 +48,7 @@ pub(crate) struct PendingIndexWrite {
 
 impl TransactionIndex {
     /// The index of the segment at this path, whose file is expected to match `persisted`.
-    pub fn new(segment: &Path, persisted: Summary) -> Rc<TransactionIndex> {
+    pub(crate) fn new(segment: &Path, persisted: Summary) -> Rc<TransactionIndex> {
         Rc::new(TransactionIndex {
             path: segment.with_extension(EXTENSION),
             evicted: Cell::new(persisted),
@@ -61,12 +61,12 @@ impl TransactionIndex {
         })
     }
 
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
     /// The number of entries, including evicted ones.
-    pub fn len(&self) -> u64 {
+    pub(crate) fn len(&self) -> u64 {
         u64::from(self.evicted.get().entries) + self.held.borrow().len() as u64
     }
 
@@ -78,7 +78,7 @@ impl TransactionIndex {
         self.retired.set(true);
     }
 
-    pub fn is_retired(&self) -> bool {
+    pub(crate) fn is_retired(&self) -> bool {
         self.retired.get()
     }
 
@@ -101,7 +101,7 @@ impl TransactionIndex {
     }
 
     /// Collects the in-memory entries that overlap `from..until`.
-    pub fn collect(&self, from: Offset, until: Offset, into: &mut Vec<Aborted>) {
+    pub(crate) fn collect(&self, from: Offset, until: Offset, into: &mut Vec<Aborted>) {
         let held = self.held.borrow();
         let first = held.partition_point(|it| it.last_offset < from);
         for aborted in &held[first..] {
@@ -127,18 +127,18 @@ impl TransactionIndex {
     }
 
     /// Restores the evicted entries from a scan of the batches, and marks the file as invalid.
-    pub fn rebuilt(&self, entries: Vec<Aborted>) {
+    pub(crate) fn rebuilt(&self, entries: Vec<Aborted>) {
         self.loaded(entries);
         self.persisted.take();
         self.is_file_invalid.set(true);
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         self.held.borrow().capacity() * size_of::<Aborted>()
     }
 
     /// Evicts the persisted entries.
-    pub fn forget(&self) {
+    pub(crate) fn forget(&self) {
         if self.loading.available() > 0 {
             let unpersisted = self.held.borrow()[self.cached_and_persisted()..].to_vec();
             self.held.replace(unpersisted);

@@ -14,6 +14,7 @@
 
 mod aborted;
 mod checkpointed;
+#[cfg(test)]
 mod examples;
 mod list;
 mod open;
@@ -28,17 +29,18 @@ use corelog_collections::InsertAll;
 use corelog_protocol::Offset;
 
 use super::canary::{Canary, is_planted};
-pub use aborted::{Aborted, ENTRY_BYTES, EXTENSION, Summary};
+pub(crate) use aborted::ENTRY_BYTES;
+pub use aborted::{Aborted, EXTENSION, Summary};
 pub use checkpointed::Checkpointed;
-pub use examples::example_transactions;
-pub(crate) use list::PendingIndexWrite;
-pub use list::TransactionIndex;
+#[cfg(test)]
+pub(crate) use examples::example_transactions;
+pub(crate) use list::{PendingIndexWrite, TransactionIndex};
 pub use open::Scan;
 pub(crate) use open::{Ended, OpenTransactions, ending};
 
 /// A log's completed transactions. Allocates nothing while empty.
 #[derive(Default)]
-pub struct Transactions {
+pub(crate) struct Transactions {
     /// No batch at or after this offset is transactional.
     end: Offset,
     /// The offsets of unsynced markers in order, each with the last stable offset before it.
@@ -51,7 +53,7 @@ pub struct Transactions {
 
 impl Transactions {
     /// `lists` holds the indexes of the existing segments.
-    pub fn new(end: Offset, lists: BTreeMap<Offset, Rc<TransactionIndex>>) -> Transactions {
+    pub(crate) fn new(end: Offset, lists: BTreeMap<Offset, Rc<TransactionIndex>>) -> Transactions {
         Transactions {
             end,
             lists,
@@ -60,7 +62,7 @@ impl Transactions {
     }
 
     /// No batch at or after this offset is transactional.
-    pub fn end(&self) -> Offset {
+    pub(crate) fn end(&self) -> Offset {
         self.end
     }
 
@@ -90,7 +92,7 @@ impl Transactions {
     }
 
     /// The log is fsynced up to `end`.
-    pub fn flushed(&mut self, end: Offset) {
+    pub(crate) fn flushed(&mut self, end: Offset) {
         while let Some((marker_offset, _)) = self.unflushed.front()
             && *marker_offset < end
         {
@@ -106,7 +108,7 @@ impl Transactions {
     }
 
     /// The transaction indexes, by segment base offset.
-    pub fn lists(&self) -> &BTreeMap<Offset, Rc<TransactionIndex>> {
+    pub(crate) fn lists(&self) -> &BTreeMap<Offset, Rc<TransactionIndex>> {
         &self.lists
     }
 
@@ -126,7 +128,7 @@ impl Transactions {
     }
 
     /// How often index entries were dropped.
-    pub fn invalidations(&self) -> u64 {
+    pub(crate) fn invalidations(&self) -> u64 {
         self.invalidations
     }
 
@@ -142,7 +144,13 @@ impl Transactions {
 
     /// Truncates to `end`, within the segment with this base offset and path. The log must be
     /// fsynced. `kept` holds the remaining entries of that segment's index, whose file was removed.
-    pub fn truncate_to(&mut self, end: Offset, base: Offset, segment: &Path, kept: &[Aborted]) {
+    pub(crate) fn truncate_to(
+        &mut self,
+        end: Offset,
+        base: Offset,
+        segment: &Path,
+        kept: &[Aborted],
+    ) {
         self.end = self.end.min(end);
         self.unflushed.clear();
         self.invalidations += 1;
@@ -157,7 +165,7 @@ impl Transactions {
     }
 
     /// The state to checkpoint for log end offset `end`.
-    pub fn checkpointed_at(&self, end: Offset) -> Checkpointed {
+    pub(crate) fn checkpointed_at(&self, end: Offset) -> Checkpointed {
         if self.are_unknown() {
             return Checkpointed::unknown();
         }

@@ -9,38 +9,43 @@ use super::Aborted;
 
 /// The first offsets of a log's open transactions.
 #[derive(Debug, Default)]
-pub struct OpenTransactions(BTreeSet<Offset>);
+pub(crate) struct OpenTransactions(BTreeSet<Offset>);
 
 /// A transaction that a marker has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ended {
+pub(crate) struct Ended {
     pub(crate) marker_offset: Offset,
     /// The last stable offset before the marker.
     pub(crate) stable_before: Offset,
-    pub aborted: Option<Aborted>,
+    pub(crate) aborted: Option<Aborted>,
 }
 
 impl OpenTransactions {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
 
     /// The first offset of the earliest.
-    pub fn first(&self) -> Option<Offset> {
+    pub(crate) fn first(&self) -> Option<Offset> {
         self.0.first().copied()
     }
 
-    pub fn open(&mut self, first_offset: Offset) {
+    pub(crate) fn open(&mut self, first_offset: Offset) {
         self.0.insert(first_offset);
     }
 
     /// Removes a transaction without completing it.
-    pub fn forget(&mut self, first_offset: Offset) {
+    pub(crate) fn forget(&mut self, first_offset: Offset) {
         self.0.remove(&first_offset);
     }
 
     /// The marker at `offset` ends the transaction that began at `first_offset`.
-    pub fn end(&mut self, first_offset: Offset, marker: &EndMarker, offset: Offset) -> Ended {
+    pub(crate) fn end(
+        &mut self,
+        first_offset: Offset,
+        marker: &EndMarker,
+        offset: Offset,
+    ) -> Ended {
         self.forget(first_offset);
         let last_stable_offset = self.first().unwrap_or(Offset::new(offset.get() + 1));
         let aborted = Aborted {
@@ -105,8 +110,7 @@ impl Scan {
     }
 
     /// No batch at or after this offset is transactional.
-    #[doc(hidden)]
-    pub fn end(&self) -> Offset {
+    pub(crate) fn end(&self) -> Offset {
         self.end
     }
 

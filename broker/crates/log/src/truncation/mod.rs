@@ -50,8 +50,7 @@ impl PartitionLog {
     }
 
     /// Rewrites `leader-epoch-checkpoint`. Best effort, since the file is only a cache.
-    #[doc(hidden)]
-    pub async fn rewrite_epochs_file(&self) {
+    pub(crate) async fn rewrite_epochs_file(&self) {
         let Some(_in_use) = self.use_directory() else {
             return;
         };
@@ -165,8 +164,10 @@ impl PartitionLog {
 
     /// Durably lowers the first dirty offset to `base` before a truncation, because data appended
     /// afterwards is dirty. The caller holds `segments_lock`.
-    #[doc(hidden)]
-    pub fn compacted_only_below(&self, base: Offset) -> LocalBoxFuture<'_, Result<(), LogFailure>> {
+    pub(crate) fn compacted_only_below(
+        &self,
+        base: Offset,
+    ) -> LocalBoxFuture<'_, Result<(), LogFailure>> {
         Box::pin(async move {
             assert!(
                 self.segments_lock.available() == 0,

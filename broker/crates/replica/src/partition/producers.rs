@@ -124,7 +124,7 @@ pub(super) async fn check_recent_batches(
                     .remote_offset_delta_at(offset)
                     .map_err(LookupError::Store)
             };
-            let is_recent = log.is_recent_batch_with(
+            let is_recent = log.is_recent_batch(
                 batch.id,
                 batch.base_sequence,
                 batch.last_offset_delta,

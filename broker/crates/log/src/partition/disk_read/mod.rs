@@ -20,18 +20,18 @@ pub(super) use read_ahead::ReadAheads;
 
 /// One read of a log's segment files. Its futures are boxed, so that they do not enlarge a read of
 /// the tail.
-pub struct DiskRead<'a> {
+pub(crate) struct DiskRead<'a> {
     log: &'a PartitionLog,
     purpose: ReadPurpose,
 }
 
 impl<'a> DiskRead<'a> {
-    pub fn new(log: &'a PartitionLog, purpose: ReadPurpose) -> Self {
+    pub(crate) fn new(log: &'a PartitionLog, purpose: ReadPurpose) -> Self {
         Self { log, purpose }
     }
 
     /// The whole batches of one direct read of at most `window` bytes, or of what is cached.
-    pub fn batches(
+    pub(crate) fn batches(
         self,
         bounds: &'a Bounds,
         window: usize,
@@ -40,7 +40,10 @@ impl<'a> DiskRead<'a> {
     }
 
     /// Finds the batch on disk that holds `offset`, or the first one after it.
-    pub fn place_of(self, offset: Offset) -> LocalBoxFuture<'a, Result<BatchPlace, ReadError>> {
+    pub(crate) fn place_of(
+        self,
+        offset: Offset,
+    ) -> LocalBoxFuture<'a, Result<BatchPlace, ReadError>> {
         Box::pin(async move {
             if self.purpose != ReadPurpose::Consumer {
                 return self.place_in_file(offset).await;
@@ -58,22 +61,22 @@ impl<'a> DiskRead<'a> {
 }
 
 /// What is left to be read.
-pub struct Bounds {
-    pub from: Offset,
-    pub until: Offset,
-    pub max_bytes: usize,
+pub(crate) struct Bounds {
+    pub(crate) from: Offset,
+    pub(crate) until: Offset,
+    pub(crate) max_bytes: usize,
     /// The most memory that the whole result may pin, unless it is a single batch.
-    pub max_held: usize,
+    pub(crate) max_held: usize,
     /// Nothing was read yet, and the next batch may exceed `max_bytes`.
-    pub is_first: bool,
+    pub(crate) is_first: bool,
     /// The reader holds no memory, of this partition or another.
-    pub may_wait: bool,
-    pub memory_deadline: Option<Instant>,
+    pub(crate) may_wait: bool,
+    pub(crate) memory_deadline: Option<Instant>,
 }
 
 /// Whom a read of segments serves, which decides how it uses the cache and what it checks.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum ReadPurpose {
+pub(crate) enum ReadPurpose {
     /// What it reads stays cached, and a cached batch's CRC is checked once.
     Consumer,
     /// Replication, an upload or a search. It shares the cache, but leaves nothing there. It checks
@@ -85,7 +88,7 @@ pub enum ReadPurpose {
 }
 
 /// The result of reading one segment.
-pub enum SegmentRead {
+pub(crate) enum SegmentRead {
     /// Whole batches.
     Batches(Vec<ReadBuffer>, ValidBatches),
     /// The offset is in a gap. Continue at the given offset.
@@ -95,12 +98,12 @@ pub enum SegmentRead {
 }
 
 /// The whole batches at the start of what was read.
-pub struct ValidBatches {
-    pub bytes: usize,
+pub(crate) struct ValidBatches {
+    pub(crate) bytes: usize,
     /// The part of `bytes` that an earlier read has brought from the disk and checked.
-    pub cached_bytes: usize,
-    pub next_offset: Offset,
-    pub has_empty_batch: bool,
+    pub(crate) cached_bytes: usize,
+    pub(crate) next_offset: Offset,
+    pub(crate) has_empty_batch: bool,
 }
 
 impl PartitionLog {

@@ -14,9 +14,9 @@ use crate::partition::tail::{BatchLocation, MemoryPlan};
 use crate::transactions::ending;
 
 /// The side effects of appending a run of batches.
-pub struct Appended {
+pub(crate) struct Appended {
     /// The largest timestamp of the batches.
-    pub max_timestamp: Timestamp,
+    pub(crate) max_timestamp: Timestamp,
     pub(crate) last_batch_bytes: usize,
     /// Producers that the log did not know before.
     pub(crate) new_producers: usize,
@@ -28,7 +28,7 @@ pub struct Appended {
 
 /// How batches get their offsets and leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum OffsetAssignment {
+pub(crate) enum OffsetAssignment {
     /// Leader append: assign the next offsets and this epoch.
     Next(LeaderEpoch),
     /// Follower append: keep the existing values, which the caller has validated.
@@ -135,7 +135,7 @@ impl LogState {
 
     /// Copies whole batches into tail memory that was added before, and updates the indexes and the
     /// producer state. `clock` returns wall-clock milliseconds.
-    pub fn append(
+    pub(crate) fn append(
         &mut self,
         batches: &[u8],
         offset_assignment: OffsetAssignment,

@@ -7,7 +7,7 @@ use super::LogState;
 impl LogState {
     /// At least the log start offset, since only committed records are deleted.
     #[inline]
-    pub fn high_watermark(&self) -> Offset {
+    pub(crate) fn high_watermark(&self) -> Offset {
         self.high_watermark.max(self.log_start())
     }
 
@@ -26,7 +26,7 @@ impl LogState {
         }
     }
 
-    pub fn dropped_tombstones_end(&self) -> Offset {
+    pub(crate) fn dropped_tombstones_end(&self) -> Offset {
         self.dropped_tombstones_end
     }
 
@@ -37,7 +37,7 @@ impl LogState {
         self.dropped_tombstones_end > durable.max(self.log_end())
     }
 
-    pub fn note_dropped_tombstones(&mut self, end: Offset) {
+    pub(crate) fn note_dropped_tombstones(&mut self, end: Offset) {
         if end > self.dropped_tombstones_end {
             self.dropped_tombstones_end = end;
             self.include_in_checkpoint();

@@ -62,30 +62,30 @@ impl Copies {
 impl LogState {
     /// Sets whether the log is in the ring's queue. Returns whether it was.
     #[inline]
-    pub fn set_awaits_copy(&mut self, awaits_copy: bool) -> bool {
+    pub(crate) fn set_awaits_copy(&mut self, awaits_copy: bool) -> bool {
         std::mem::replace(&mut self.awaits_copy, awaits_copy)
     }
 
     /// The cursors of the bytes that are neither in the ring nor in a group.
     #[inline]
-    pub fn uncopied(&self) -> Range<u64> {
+    pub(crate) fn uncopied(&self) -> Range<u64> {
         let copied = self.positions.copies.cursor();
         copied.max(self.journaled().cursor)..self.tail.end()
     }
 
     /// The bytes that are in the ring and in no group.
     #[inline]
-    pub fn copied_bytes(&self) -> u64 {
+    pub(crate) fn copied_bytes(&self) -> u64 {
         self.uncopied().start - self.journaled().cursor
     }
 
     #[inline]
-    pub fn has_unjournaled_roll(&self) -> bool {
+    pub(crate) fn has_unjournaled_roll(&self) -> bool {
         !Rc::ptr_eq(&self.journaled().segment, self.active())
     }
 
     /// Whether exactly one roll is in no group, and all bytes before it are in a group or the ring.
-    pub fn may_copy_roll(&self) -> bool {
+    pub(crate) fn may_copy_roll(&self) -> bool {
         let (uncopied, previous) = (self.uncopied(), self.segments.values().nth_back(1));
         previous.is_some_and(|it| Rc::ptr_eq(it, &self.journaled().segment))
             && uncopied.end - uncopied.start <= self.active().size()
@@ -94,7 +94,7 @@ impl LogState {
     /// Records that the rest of the log is in the copy of `pin`, which may reach the ring at any time
     /// from now on.
     #[inline]
-    pub fn mark_copied(&mut self, pin: impl FnOnce() -> RingPin) {
+    pub(crate) fn mark_copied(&mut self, pin: impl FnOnce() -> RingPin) {
         let end = self.log_end();
         let copies = &mut self.positions.copies;
         copies.end = (self.tail.end(), end);
@@ -103,7 +103,7 @@ impl LogState {
 
     /// Records that the last copy is written. That changes nothing if the log was truncated meanwhile.
     #[inline]
-    pub fn mark_copy_written(&mut self) {
+    pub(crate) fn mark_copy_written(&mut self) {
         let written = self.positions.written().group;
         let copies = &mut self.positions.copies;
         copies.written_end = copies.end.1;

@@ -20,7 +20,7 @@ impl LogState {
 
     /// The epoch of `offset`, or 0 before the first.
     #[inline]
-    pub fn epoch_at(&self, offset: Offset) -> LeaderEpoch {
+    pub(crate) fn epoch_at(&self, offset: Offset) -> LeaderEpoch {
         if self.last_epoch.1 <= offset {
             return self.last_epoch.0;
         }
@@ -30,7 +30,7 @@ impl LogState {
 
     /// The epochs and their start offsets, in order.
     #[inline]
-    pub fn epochs(&self) -> &[(LeaderEpoch, Offset)] {
+    pub(crate) fn epochs(&self) -> &[(LeaderEpoch, Offset)] {
         &self.epochs
     }
 
@@ -77,7 +77,7 @@ impl LogState {
 
     /// Has `epoch` begin at `offset`, unless it has begun by then. `offset` must lie in a gap, and the
     /// batch after that gap must not have an earlier epoch.
-    pub fn begin_epoch_in_gap(&mut self, epoch: LeaderEpoch, offset: Offset) {
+    pub(crate) fn begin_epoch_in_gap(&mut self, epoch: LeaderEpoch, offset: Offset) {
         if self.epoch_written_at(offset.get()) < Some(epoch) {
             self.change_epochs(|all| {
                 all.retain(|it| it.1 < offset || it.0 > epoch);

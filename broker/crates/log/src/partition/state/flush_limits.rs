@@ -28,14 +28,14 @@ impl LogState {
 
     /// `flush.ms`, unless the topic is at `sync`.
     #[inline]
-    pub fn flush_interval(&self) -> Option<Duration> {
+    pub(crate) fn flush_interval(&self) -> Option<Duration> {
         self.has_flush_limits
             .then_some(&self.config)?
             .flush_interval
     }
 
     /// A new limit also applies to the records that were appended before.
-    pub fn set_config(&mut self, config: LogConfig) {
+    pub(crate) fn set_config(&mut self, config: LogConfig) {
         let is_new_limit = record_limit(&config) != record_limit(&self.config);
         self.durability = config.durability;
         self.has_flush_limits = has_any(&config);

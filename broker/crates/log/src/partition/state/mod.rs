@@ -35,18 +35,17 @@ use crate::segments::Segment;
 use crate::transactions::Transactions;
 use crate::{LogConfig, LogOptions};
 pub(crate) use appends::{Appended, OffsetAssignment};
-pub use positions::JournalPosition;
+pub(crate) use positions::JournalPosition;
 use positions::LogPositions;
 use roll_limits::RollLimits;
 pub(crate) use truncations::{TruncationLocation, TruncationPoint};
-pub use writes::{LogSnapshot, WriteOutMode};
-pub(crate) use writes::{NextWrite, Write};
+pub(crate) use writes::{LogSnapshot, NextWrite, Write, WriteOutMode};
 
 /// The state of one log.
 ///
 /// The order of the fields saves cache misses: see [`PartitionLog`](super::PartitionLog).
 #[repr(C)]
-pub struct LogState {
+pub(crate) struct LogState {
     // Every step of a produce or a fetch reads some of these.
     /// This field, the next two and `roll_limits` follow from `config`.
     durability: Durability,
@@ -114,13 +113,13 @@ pub struct LogState {
 }
 
 /// The state loaded from a partition's directory.
-pub struct LoadedLog {
-    pub config: LogConfig,
-    pub start: PartitionStart,
-    pub segments: BTreeMap<Offset, Rc<Segment>>,
-    pub tail: Tail,
-    pub producers: Producers,
-    pub transactions: Transactions,
+pub(crate) struct LoadedLog {
+    pub(crate) config: LogConfig,
+    pub(crate) start: PartitionStart,
+    pub(crate) segments: BTreeMap<Offset, Rc<Segment>>,
+    pub(crate) tail: Tail,
+    pub(crate) producers: Producers,
+    pub(crate) transactions: Transactions,
 }
 
 impl LogState {
@@ -186,12 +185,12 @@ impl LogState {
         }
     }
 
-    pub fn config(&self) -> &LogConfig {
+    pub(crate) fn config(&self) -> &LogConfig {
         &self.config
     }
 
     #[inline]
-    pub fn durability(&self) -> Durability {
+    pub(crate) fn durability(&self) -> Durability {
         self.durability
     }
 
@@ -201,29 +200,29 @@ impl LogState {
     }
 
     #[inline]
-    pub fn log_start(&self) -> Offset {
+    pub(crate) fn log_start(&self) -> Offset {
         self.positions.log_start()
     }
 
     #[inline]
-    pub fn log_end(&self) -> Offset {
+    pub(crate) fn log_end(&self) -> Offset {
         self.positions.log_end()
     }
 
     /// All offsets below have reached `level`.
     #[inline]
-    pub fn end_at(&self, level: Durability) -> Offset {
+    pub(crate) fn end_at(&self, level: Durability) -> Offset {
         self.positions.end_at(level)
     }
 
     #[inline]
-    pub fn tail(&self) -> &Tail {
+    pub(crate) fn tail(&self) -> &Tail {
         &self.tail
     }
 
     /// Lets all whole blocks of the tail bypass the journal.
     #[inline]
-    pub fn split_partial_block(&mut self) {
+    pub(crate) fn split_partial_block(&mut self) {
         self.tail.split_partial_block();
     }
 
@@ -252,7 +251,7 @@ impl LogState {
         went
     }
 
-    pub fn transactions(&self) -> &Transactions {
+    pub(crate) fn transactions(&self) -> &Transactions {
         &self.transactions
     }
 
@@ -268,14 +267,14 @@ impl LogState {
     }
 
     /// Replaces unknown transaction state by the state recovered from the batches.
-    pub fn set_recovered_transactions(&mut self, transactions: Transactions) {
+    pub(crate) fn set_recovered_transactions(&mut self, transactions: Transactions) {
         self.transactions = transactions;
         self.may_have_transactions = true;
         self.include_in_checkpoint();
     }
 
     /// Marks the log as changed, so that the next checkpoint processes it.
-    pub fn include_in_checkpoint(&mut self) {
+    pub(crate) fn include_in_checkpoint(&mut self) {
         self.revision += 1;
     }
 
@@ -283,19 +282,19 @@ impl LogState {
     /// transactional. A power loss must not drop one partition's part of a transaction that others
     /// show as committed.
     #[inline]
-    pub fn awaits_flush_from(&self, offset: Offset) -> bool {
+    pub(crate) fn awaits_flush_from(&self, offset: Offset) -> bool {
         self.durability == Durability::Sync
             || self.any_transactions().is_some_and(|it| it.end() > offset)
     }
 
     /// The number of truncations so far.
     #[inline]
-    pub fn truncations(&self) -> u64 {
+    pub(crate) fn truncations(&self) -> u64 {
         self.truncations
     }
 
     #[inline]
-    pub fn is_deleted(&self) -> bool {
+    pub(crate) fn is_deleted(&self) -> bool {
         self.deleted
     }
 
@@ -332,18 +331,18 @@ impl LogState {
     }
 
     #[inline]
-    pub fn ticket(&self) -> Option<Ticket> {
+    pub(crate) fn ticket(&self) -> Option<Ticket> {
         self.ticket
     }
 
     /// Whether the log has changes that are not yet in a journal group.
-    pub fn is_queued(&self) -> bool {
+    pub(crate) fn is_queued(&self) -> bool {
         self.is_queued
     }
 
     /// The position up to which the log is in journal groups.
     #[inline]
-    pub fn journaled(&self) -> &JournalPosition {
+    pub(crate) fn journaled(&self) -> &JournalPosition {
         self.positions.journaled()
     }
 
@@ -352,7 +351,7 @@ impl LogState {
     }
 
     #[inline]
-    pub fn requested_log_start(&self) -> Offset {
+    pub(crate) fn requested_log_start(&self) -> Offset {
         self.positions.requested_log_start()
     }
 
@@ -360,7 +359,7 @@ impl LogState {
     /// chunks that it writes directly to the segment. Returns the pin of the data's copies in the
     /// ring, for the group to hold until it is written.
     #[inline]
-    pub fn take_into_group(
+    pub(crate) fn take_into_group(
         &mut self,
         to: JournalPosition,
         bypassing: impl Iterator<Item = Range<u64>>,
@@ -373,7 +372,7 @@ impl LogState {
 
     /// The log stays queued if the group could not take all of its data.
     #[inline]
-    pub fn set_queued(&mut self, is_queued: bool) {
+    pub(crate) fn set_queued(&mut self, is_queued: bool) {
         self.is_queued = is_queued;
         self.ticket.take_if(|_| !is_queued);
     }
@@ -429,12 +428,12 @@ impl LogState {
     }
 
     /// The log changed since the last checkpoint.
-    pub fn needs_checkpoint(&self) -> bool {
+    pub(crate) fn needs_checkpoint(&self) -> bool {
         self.checkpointed_revision < self.revision || self.has_unfinished_segments()
     }
 
     /// The log's state in the last checkpoint.
-    pub fn checkpointed(&self) -> &PartitionStart {
+    pub(crate) fn checkpointed(&self) -> &PartitionStart {
         &self.checkpointed
     }
 
@@ -475,7 +474,7 @@ impl LogState {
     }
 
     /// The number of transactions that are open in this log.
-    pub fn open_transactions(&self) -> usize {
+    pub(crate) fn open_transactions(&self) -> usize {
         self.producers.open_transactions().len()
     }
 }

@@ -15,9 +15,9 @@ use crate::segments::Segment;
 /// A log's state as recorded by the journal up to one group.
 #[derive(Clone)]
 #[repr(C)]
-pub struct JournalPosition {
+pub(crate) struct JournalPosition {
     /// Where the tail has `cursor`.
-    pub hint: TailHint,
+    pub(crate) hint: TailHint,
     /// The active segment at this position.
     pub(super) segment: Rc<Segment>,
     pub(super) log_start: Offset,
@@ -30,33 +30,33 @@ pub struct JournalPosition {
 
 impl JournalPosition {
     #[inline]
-    pub fn group(&self) -> u64 {
+    pub(crate) fn group(&self) -> u64 {
         self.group
     }
 
     #[inline]
-    pub fn cursor(&self) -> u64 {
+    pub(crate) fn cursor(&self) -> u64 {
         self.cursor
     }
 
     #[inline]
-    pub fn end_offset(&self) -> Offset {
+    pub(crate) fn end_offset(&self) -> Offset {
         self.end_offset
     }
 
     #[inline]
-    pub fn segment(&self) -> &Rc<Segment> {
+    pub(crate) fn segment(&self) -> &Rc<Segment> {
         &self.segment
     }
 
     #[inline]
-    pub fn log_start(&self) -> Offset {
+    pub(crate) fn log_start(&self) -> Offset {
         self.log_start
     }
 
     /// Advances past batches that were added to a group.
     #[inline]
-    pub fn take_up_to(&mut self, cursor: u64, end_offset: Offset) {
+    pub(crate) fn take_up_to(&mut self, cursor: u64, end_offset: Offset) {
         (self.cursor, self.end_offset) = (cursor, end_offset);
     }
 
@@ -80,19 +80,19 @@ impl JournalPosition {
 
     /// Records a roll to `next`. Returns the closed segment.
     #[inline]
-    pub fn roll_to(&mut self, next: &Rc<Segment>) -> Rc<Segment> {
+    pub(crate) fn roll_to(&mut self, next: &Rc<Segment>) -> Rc<Segment> {
         std::mem::replace(&mut self.segment, Rc::clone(next))
     }
 
     /// Records a new log start offset.
     #[inline]
-    pub fn start_at(&mut self, log_start: Offset) {
+    pub(crate) fn start_at(&mut self, log_start: Offset) {
         self.log_start = log_start;
     }
 
     /// Sets the sequence of the group that reaches this position.
     #[inline]
-    pub fn end_with(&mut self, group: u64) {
+    pub(crate) fn end_with(&mut self, group: u64) {
         self.group = group;
     }
 }

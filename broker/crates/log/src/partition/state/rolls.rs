@@ -42,7 +42,7 @@ impl LogState {
     }
 
     /// The segment that would follow the active one now; it does not exist yet.
-    pub fn next_segment(&self) -> Rc<Segment> {
+    pub(crate) fn next_segment(&self) -> Rc<Segment> {
         self.successor_at(self.log_end())
     }
 
@@ -52,7 +52,7 @@ impl LogState {
     }
 
     /// Closes the active segment and makes `next` the active one.
-    pub fn roll(&mut self, next: &Rc<Segment>) {
+    pub(crate) fn roll(&mut self, next: &Rc<Segment>) {
         let active = Rc::clone(self.active());
         active.seal();
         self.tail.close_segment();
@@ -82,7 +82,7 @@ impl LogState {
     }
 
     /// Marks `next` as in use, in case an earlier allocation for it failed.
-    pub fn begun(&mut self, next: &Segment) {
+    pub(crate) fn begun(&mut self, next: &Segment) {
         self.unused_segment
             .take_if(|it| it.base_offset() == next.base_offset());
     }
@@ -108,7 +108,7 @@ impl LogState {
     }
 
     /// Takes the untrimmed closed segments below `base`, which are now fully written out.
-    pub fn take_finished(&mut self, base: Offset) -> Vec<Rc<Segment>> {
+    pub(crate) fn take_finished(&mut self, base: Offset) -> Vec<Rc<Segment>> {
         let closed = std::mem::take(&mut self.unfinished).into_iter();
         let (finished, others) = closed.partition(|segment| segment.base_offset() < base);
         self.unfinished = others;

@@ -15,19 +15,19 @@ use crate::segments::Segment;
 impl LogState {
     /// By base offset; the last one is active.
     #[inline]
-    pub fn segments(&self) -> &BTreeMap<Offset, Rc<Segment>> {
+    pub(crate) fn segments(&self) -> &BTreeMap<Offset, Rc<Segment>> {
         &self.segments
     }
 
     /// Where offset gaps are allowed.
     #[inline]
-    pub fn gaps(&self) -> Gaps {
+    pub(crate) fn gaps(&self) -> Gaps {
         self.gaps
     }
 
     /// The segment that takes appends.
     #[inline]
-    pub fn active(&self) -> &Rc<Segment> {
+    pub(crate) fn active(&self) -> &Rc<Segment> {
         debug_assert!(Rc::ptr_eq(&self.active, self.last_segment()));
         &self.active
     }
@@ -44,7 +44,7 @@ impl LogState {
 
     /// The base offset of the segment after the one at `base`.
     #[inline]
-    pub fn next_segment_base(&self, base: Offset) -> Option<Offset> {
+    pub(crate) fn next_segment_base(&self, base: Offset) -> Option<Offset> {
         let after = (Excluded(base), Unbounded);
         self.segments.range(after).next().map(|(next, _)| *next)
     }
@@ -70,7 +70,7 @@ impl LogState {
     }
 
     /// Whether these segments are still in the log, adjacent and closed.
-    pub fn still_has(&self, these: &[Rc<Segment>]) -> bool {
+    pub(crate) fn still_has(&self, these: &[Rc<Segment>]) -> bool {
         let (first, last) = (&these[0], &these[these.len() - 1]);
         let range = (Included(first.base_offset()), Included(last.base_offset()));
         let found: Vec<_> = self.segments.range(range).map(|(_, it)| it).collect();
@@ -95,19 +95,19 @@ impl LogState {
     }
 
     /// Replaces a closed segment by its repaired copy, which keeps the transaction index.
-    pub fn replace_repaired(&mut self, by: &Rc<Segment>) {
+    pub(crate) fn replace_repaired(&mut self, by: &Rc<Segment>) {
         self.segments[&by.base_offset()].forbid_reopening();
         self.insert_replacement(by);
     }
 
     /// Adds a closed segment whose base offset lies in a gap between segments.
-    pub fn insert_into_gap(&mut self, segment: &Rc<Segment>) {
+    pub(crate) fn insert_into_gap(&mut self, segment: &Rc<Segment>) {
         let end = self.insert_replacement(segment);
         self.gaps.allow_anywhere(end);
     }
 
     /// Allows offset gaps within segments, below `end`.
-    pub fn allow_gaps_below(&mut self, end: Offset) {
+    pub(crate) fn allow_gaps_below(&mut self, end: Offset) {
         self.gaps.allow_within_segments(end);
         self.include_in_checkpoint();
     }

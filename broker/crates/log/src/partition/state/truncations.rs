@@ -15,14 +15,14 @@ use crate::segments::Segment;
 use crate::transactions::Aborted;
 
 /// Where the log will end after a truncation.
-pub struct TruncationPoint {
-    pub segment: Rc<Segment>,
-    pub position: u64,
-    pub next_offset: Offset,
-    pub place: TruncationLocation,
+pub(crate) struct TruncationPoint {
+    pub(crate) segment: Rc<Segment>,
+    pub(crate) position: u64,
+    pub(crate) next_offset: Offset,
+    pub(crate) place: TruncationLocation,
 }
 
-pub enum TruncationLocation {
+pub(crate) enum TruncationLocation {
     /// In the tail. The earlier bytes stay in memory, because the segment may not have them yet.
     /// `begun` is the new partial last block, in case the cache evicts it meanwhile.
     InMemory { cursor: u64, begun: Vec<u8> },
@@ -59,7 +59,7 @@ impl LogState {
     /// Truncates the in-memory state and returns the removed segments. No write may be in flight.
     /// `buffer` receives the new partial last block; `aborted` holds the remaining transaction
     /// index entries of the new active segment.
-    pub fn truncate_to(
+    pub(crate) fn truncate_to(
         &mut self,
         point: &TruncationPoint,
         buffer: AppendBuffer,

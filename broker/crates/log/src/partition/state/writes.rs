@@ -24,7 +24,7 @@ use crate::transactions::Checkpointed;
 
 /// How far a write-out goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum WriteOutMode {
+pub(crate) enum WriteOutMode {
     /// Up to the last full block, or the last byte of a closed segment.
     WholeBlocks,
     /// Up to the last journaled byte, with the partial block zero-padded.
@@ -32,13 +32,13 @@ pub enum WriteOutMode {
 }
 
 /// The next write to a segment.
-pub struct Write {
-    pub segment: Rc<Segment>,
-    pub position: u64,
+pub(crate) struct Write {
+    pub(crate) segment: Rc<Segment>,
+    pub(crate) position: u64,
     /// The cursor of the first byte.
-    pub start: u64,
-    pub bytes: Vec<BufferSlice>,
-    pub length: usize,
+    pub(crate) start: u64,
+    pub(crate) bytes: Vec<BufferSlice>,
+    pub(crate) length: usize,
     /// Bytes at the front that must be in the journal before they are written again.
     pub(crate) without_backup: usize,
 }
@@ -51,8 +51,8 @@ pub(crate) enum NextWrite {
 }
 
 /// A log's state for a checkpoint, and the revision that it reflects.
-pub struct LogSnapshot {
-    pub start: PartitionStart,
+pub(crate) struct LogSnapshot {
+    pub(crate) start: PartitionStart,
     pub(crate) revision: u64,
 }
 
@@ -79,7 +79,7 @@ impl LogState {
     }
 
     /// The bytes that only the journal holds.
-    pub fn write_out_bytes(&self) -> u64 {
+    pub(crate) fn write_out_bytes(&self) -> u64 {
         self.tail.dirty_bytes(self.positions.written().cursor)
     }
 
@@ -103,7 +103,7 @@ impl LogState {
 
     /// While this is true, a chunk that starts in a partial block must not bypass the journal.
     #[inline]
-    pub fn is_padding(&self) -> bool {
+    pub(crate) fn is_padding(&self) -> bool {
         self.padding
     }
 
@@ -168,14 +168,14 @@ impl LogState {
     }
 
     /// Records that `write` has completed.
-    pub fn written_out(&mut self, write: &Write) {
+    pub(crate) fn written_out(&mut self, write: &Write) {
         let end = write.start + write.length as u64;
         self.tail.written_out(write.start, end);
     }
 
     /// The partial block that a checkpoint must back up before rewriting it, because the segment
     /// has the only durable copy.
-    pub fn partial_block_to_save(&self) -> Option<BufferSlice> {
+    pub(crate) fn partial_block_to_save(&self) -> Option<BufferSlice> {
         let end = self.backed_up_from;
         let chunk = &self.tail.chunks[self.tail.chunk_at(end.checked_sub(1)?)?];
         let length = usize::try_from(end - chunk.start).expect("inside a chunk");
@@ -184,7 +184,7 @@ impl LogState {
     }
 
     /// The block that [`LogState::partial_block_to_save`] gives was saved.
-    pub fn partial_block_saved(&mut self) {
+    pub(crate) fn partial_block_saved(&mut self) {
         let saved = self.partial_block_to_save().map_or(0, |block| block.len());
         self.backed_up_from -= saved as u64;
     }
@@ -276,7 +276,7 @@ impl LogState {
     }
 
     /// Bytes of the tail that its segments do not hold yet.
-    pub fn dirty_bytes(&self) -> u64 {
+    pub(crate) fn dirty_bytes(&self) -> u64 {
         self.tail().dirty_bytes(self.tail().end())
     }
 }

@@ -23,7 +23,7 @@ const MAX_CACHED_BATCHES: usize = 500_000;
 impl Tail {
     /// The chunks that must stay in memory. They include all that are not written out.
     #[inline]
-    pub fn uncached(&self) -> impl Iterator<Item = &Chunk> {
+    pub(crate) fn uncached(&self) -> impl Iterator<Item = &Chunk> {
         self.chunks.range(self.cached.len()..)
     }
 
@@ -47,7 +47,7 @@ impl Tail {
 
     /// Moves an idle log's partial last block out of the pool. Returns the cursor below which chunks
     /// may then be evicted, or `None` if the segments lack some bytes.
-    pub fn compact(&mut self) -> Option<u64> {
+    pub(crate) fn compact(&mut self) -> Option<u64> {
         if self
             .uncached()
             .any(|chunk| chunk.written_out != chunk.len())

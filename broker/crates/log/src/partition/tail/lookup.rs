@@ -15,7 +15,7 @@ use crate::segments::Segment;
 /// The numbers of a chunk and a batch, which unlike indexes outlast the eviction of earlier ones.
 /// Every use checks them, so a stale hint costs only a search.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct TailHint {
+pub(crate) struct TailHint {
     pub(super) chunk: u32,
     pub(super) batch: u32,
 }
@@ -24,7 +24,7 @@ impl Tail {
     /// The hint for whoever has got to the cursor `end`, which lies in the chunk at index `chunk` or
     /// a later one, and takes the batch at index `batch` next.
     #[inline]
-    pub fn hint(&self, chunk: usize, batch: usize, end: u64) -> TailHint {
+    pub(crate) fn hint(&self, chunk: usize, batch: usize, end: u64) -> TailHint {
         let passed = self.chunks.range(chunk..).take_while(|it| it.end() < end);
         TailHint {
             chunk: self
@@ -44,7 +44,7 @@ impl Tail {
 
     /// Like `Tail::chunk_at`. The hinted chunk may have ended at `cursor`.
     #[inline]
-    pub fn chunk_near(&self, hint: TailHint, cursor: u64) -> Option<usize> {
+    pub(crate) fn chunk_near(&self, hint: TailHint, cursor: u64) -> Option<usize> {
         let hinted = hint.chunk.wrapping_sub(self.evicted.chunk);
         let holds = |index: &usize| {
             let chunk = self.chunks.get(*index);
@@ -57,7 +57,7 @@ impl Tail {
 
     /// The index of the batch that contains `offset`, or that follows the gap containing it.
     #[inline]
-    pub fn batch_at(&self, offset: Offset) -> Option<usize> {
+    pub(crate) fn batch_at(&self, offset: Offset) -> Option<usize> {
         let held = self.batches.front()?.previous_end_offset()..self.batches.back()?.next_offset;
         if !held.contains(&offset) {
             return None;
@@ -79,7 +79,7 @@ impl Tail {
 
     /// The index of the batch that starts at `cursor`.
     #[inline]
-    pub fn batch_starting_at(&self, hint: TailHint, cursor: u64) -> usize {
+    pub(crate) fn batch_starting_at(&self, hint: TailHint, cursor: u64) -> usize {
         let hinted = hint.batch.wrapping_sub(self.evicted.batch) as usize;
         match self.batches.get(hinted) {
             Some(batch) if batch.start == cursor => hinted,
@@ -89,27 +89,27 @@ impl Tail {
 
     /// The index of the first batch that ends after `cursor`, or the number of batches.
     #[inline]
-    pub fn batch_ending_after(&self, cursor: u64) -> usize {
+    pub(crate) fn batch_ending_after(&self, cursor: u64) -> usize {
         self.search(&self.batches, |batch| batch.end() <= cursor)
     }
 
     /// The first batch that ends after `offset`.
     #[inline]
-    pub fn batch_from(&self, offset: Offset) -> Option<&BatchLocation> {
+    pub(crate) fn batch_from(&self, offset: Offset) -> Option<&BatchLocation> {
         let index = self.search(&self.batches, |batch| batch.next_offset <= offset);
         self.batches.get(index)
     }
 
     /// The segment of one of its batches, and the position there.
     #[inline]
-    pub fn place_of(&self, batch: &BatchLocation) -> Option<(&Rc<Segment>, u64)> {
+    pub(crate) fn place_of(&self, batch: &BatchLocation) -> Option<(&Rc<Segment>, u64)> {
         let chunk = &self.chunks[self.chunk_at(batch.start)?];
         Some((&chunk.segment, chunk.position + (batch.start - chunk.start)))
     }
 
     /// The bytes from one cursor to another, as slices of the chunks that hold them.
     #[inline]
-    pub fn slices(&self, from: u64, to: u64) -> impl Iterator<Item = BufferSlice> + '_ {
+    pub(crate) fn slices(&self, from: u64, to: u64) -> impl Iterator<Item = BufferSlice> + '_ {
         let first = match self.chunks.back() {
             Some(last) if last.start <= from => self.chunks.len() - 1,
             _ => self.search(&self.chunks, |chunk| chunk.end() <= from),
@@ -119,7 +119,7 @@ impl Tail {
 
     /// Like [`Tail::slices`], if no chunk before the index `first` holds any of the bytes.
     #[inline]
-    pub fn slices_from(
+    pub(crate) fn slices_from(
         &self,
         first: usize,
         from: u64,

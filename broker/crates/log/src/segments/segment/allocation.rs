@@ -84,12 +84,12 @@ impl Segment {
     }
 
     /// The file is longer than the bytes appended.
-    pub fn has_preallocated_space(&self) -> bool {
+    pub(crate) fn has_preallocated_space(&self) -> bool {
         self.allocated.get() > self.size.get()
     }
 
     /// Trims the file to the bytes appended.
-    pub async fn cut(&self, storage: &Storage) -> io::Result<()> {
+    pub(crate) async fn cut(&self, storage: &Storage) -> io::Result<()> {
         if self.has_preallocated_space() {
             let file = self.file(storage).await?;
             file.truncate(self.size.get()).await?;

@@ -23,11 +23,11 @@ impl Segment {
     }
 
     /// The paths and contents of the index files.
-    pub fn index_files(&self) -> Vec<(PathBuf, Vec<u8>)> {
+    pub(crate) fn index_files(&self) -> Vec<(PathBuf, Vec<u8>)> {
         self.files_of(&self.index.borrow())
     }
 
-    pub fn files_of(&self, index: &SegmentIndex) -> Vec<(PathBuf, Vec<u8>)> {
+    pub(crate) fn files_of(&self, index: &SegmentIndex) -> Vec<(PathBuf, Vec<u8>)> {
         [
             ("index", index.encode_offsets()),
             ("timeindex", index.encode_times()),
@@ -37,7 +37,10 @@ impl Segment {
     }
 
     /// Writes the index files.
-    pub fn write_indexes<'a>(&'a self, storage: &'a Storage) -> LocalBoxFuture<'a, io::Result<()>> {
+    pub(crate) fn write_indexes<'a>(
+        &'a self,
+        storage: &'a Storage,
+    ) -> LocalBoxFuture<'a, io::Result<()>> {
         Box::pin(async move {
             for (path, bytes) in self.index_files() {
                 storage.replace_if_room(&path, &bytes).await?;
@@ -47,7 +50,7 @@ impl Segment {
     }
 
     /// Installs an index that covers the whole segment.
-    pub fn set_index(&self, index: SegmentIndex) {
+    pub(crate) fn set_index(&self, index: SegmentIndex) {
         *self.index.borrow_mut() = index;
         self.index_revision.set(self.index_revision.get() + 1);
         self.index_loaded.set(true);
@@ -55,7 +58,7 @@ impl Segment {
     }
 
     /// Frees the index of a fully written segment. The next lookup reloads it.
-    pub fn evict_index(&self) {
+    pub(crate) fn evict_index(&self) {
         self.index.borrow_mut().forget_entries();
         self.index_revision.set(self.index_revision.get() + 1);
         self.found_size.set(self.size.get());
@@ -64,7 +67,7 @@ impl Segment {
 
     /// Moves an active segment's index entries below a batch boundary to the index files. The
     /// segment's file must hold all bytes below `position`. Appends may go on meanwhile.
-    pub async fn evict_index_below(
+    pub(crate) async fn evict_index_below(
         &self,
         storage: &Storage,
         position: u64,
@@ -90,7 +93,7 @@ impl Segment {
     /// Loads the index files and extends them by scanning to the end of the segment, or rebuilds
     /// them if they are missing or invalid. If the segment is unreadable, the index stays
     /// incomplete, which only slows lookups.
-    pub async fn load_index(&self, storage: &Storage) {
+    pub(crate) async fn load_index(&self, storage: &Storage) {
         if !self.index_loaded.get() {
             self.load_missing_index(storage).await;
         }
@@ -128,11 +131,11 @@ impl Segment {
     }
 
     /// Whether the index is being loaded, or loading is blocked.
-    pub fn is_index_load_blocked(&self) -> bool {
+    pub(crate) fn is_index_load_blocked(&self) -> bool {
         self.loading.available() == 0
     }
 
-    pub fn has_whole_index(&self) -> bool {
+    pub(crate) fn has_whole_index(&self) -> bool {
         self.index_loaded.get()
     }
 

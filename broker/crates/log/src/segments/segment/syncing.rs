@@ -10,7 +10,7 @@ use super::Segment;
 
 impl Segment {
     #[inline]
-    pub fn mark_written(&self) {
+    pub(crate) fn mark_written(&self) {
         self.mark_changed();
     }
 
@@ -20,12 +20,12 @@ impl Segment {
     }
 
     /// The number of changes to the file so far.
-    pub fn changes(&self) -> u64 {
+    pub(crate) fn changes(&self) -> u64 {
         self.changes.get()
     }
 
     /// Whether an fsync has covered this many changes.
-    pub fn has_synced(&self, changes: u64) -> bool {
+    pub(crate) fn has_synced(&self, changes: u64) -> bool {
         self.synced_changes.get() >= changes
     }
 
@@ -36,7 +36,7 @@ impl Segment {
 
     /// Fsyncs the file and its directory entry as needed. Returns the device if its whole cache was
     /// flushed by an fsync that started during this call.
-    pub async fn sync(&self, storage: &Storage) -> io::Result<Option<Device>> {
+    pub(crate) async fn sync(&self, storage: &Storage) -> io::Result<Option<Device>> {
         // Serialized, so that concurrent callers share one fsync.
         let _permit = self.syncing.acquire(1).await;
         let changes = self.changes.get();
@@ -55,13 +55,13 @@ impl Segment {
     }
 
     /// A segment created by an idle roll has no file until its first append.
-    pub fn has_unsynced_name(&self) -> bool {
+    pub(crate) fn has_unsynced_name(&self) -> bool {
         self.dir_unsynced.get() && self.allocated.get() > 0
     }
 
     /// Syncs the segments and `other_files` in one operation, if at least `fewest` segments need it
     /// and that is supported and faster. Returns whether it did.
-    pub async fn sync_together(
+    pub(crate) async fn sync_together(
         segments: &[Rc<Segment>],
         other_files: &[&Path],
         fewest: usize,

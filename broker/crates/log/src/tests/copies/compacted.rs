@@ -73,7 +73,9 @@ fn compaction_makes_no_old_batch_recent() {
         let mut recent = Vec::new();
         for sequence in 0..8 {
             if log
-                .is_recent_batch(id, Sequence::new(sequence), 0)
+                .is_recent_batch(id, Sequence::new(sequence), 0, |_| {
+                    Ok::<_, crate::ReadError>(None)
+                })
                 .await
                 .unwrap()
             {
