@@ -1,40 +1,38 @@
 //! Fuzzes messages and frames: no decoder may panic, or allocate out of proportion to its input.
 
+use std::collections::BTreeMap;
+
 use bytes::{Bytes, BytesMut};
 use corelog_protocol::native::*;
 
 use crate::counting_allocator::measure;
 use crate::damage::{damage, seeded};
-use crate::samples;
+use crate::samples::{self, Sample};
 
 /// A table takes at least 8 bytes and decodes to a struct of up to 300. The verifier allows
 /// referenced data to be counted up to sixteen times.
 const MESSAGE_FACTOR: usize = 64;
 /// Error texts and the like.
 const MESSAGE_SLACK: usize = 4 * 1024;
-fn metadata_of<M: EncodeMessage>(message: &M) -> Vec<u8> {
-    let frame = encode_frame(FrameKind::Request, 1, message, 0).unwrap();
-    frame[FRAME_HEADER_BYTES..].to_vec()
+
+fn metadata_of(message: &dyn Sample) -> Vec<u8> {
+    message.frame(FrameKind::Request, 1)[FRAME_HEADER_BYTES..].to_vec()
 }
 
-/// Decodes, and when that works, expects the message to survive another round.
-fn attempt<M: Message + PartialEq + std::fmt::Debug>(metadata: &[u8]) {
-    let (decoded, taken) = measure(|| M::decode(metadata));
+/// Decodes a message of the sample's type, and when that works, expects it to survive another round.
+fn attempt(sample: &dyn Sample, metadata: &[u8]) {
+    let (decoded, taken) = measure(|| sample.decode_alike(metadata));
     assert!(
         taken.peak_bytes <= MESSAGE_FACTOR * metadata.len() + MESSAGE_SLACK,
         "{} took {} bytes for {}",
-        std::any::type_name::<M>(),
+        sample.type_name(),
         taken.peak_bytes,
         metadata.len()
     );
     match decoded {
-        Ok(message) => assert_eq!(M::decode(&metadata_of(&message)), Ok(message)),
+        Ok(message) => message.assert_decoded_from(&metadata_of(&*message)),
         Err(error) => assert!(!error.to_string().contains('\n'), "one line: {error}"),
     }
-}
-
-fn attempt_error(metadata: &[u8]) {
-    drop(ErrorResponse::decode(metadata));
 }
 
 fn attempt_produce(metadata: &[u8]) {
@@ -49,262 +47,32 @@ fn attempt_produce(metadata: &[u8]) {
     }
 }
 
-const DECODERS: &[fn(&[u8])] = &[
-    attempt_error,
-    attempt_produce,
-    attempt::<HelloRequest>,
-    attempt::<HelloFromRack>,
-    attempt::<HelloResponse>,
-    attempt::<HelloWithToken>,
-    attempt::<AuthenticateRequest>,
-    attempt::<AuthenticateResponse>,
-    attempt::<ApiVersionsRequest>,
-    attempt::<ApiVersionsResponse>,
-    attempt::<GoodbyePush>,
-    attempt::<MetadataRequest>,
-    attempt::<MetadataResponse>,
-    attempt::<CreateTopicsRequest>,
-    attempt::<CreateTopicsResponse>,
-    attempt::<DeleteTopicsRequest>,
-    attempt::<DeleteTopicsResponse>,
-    attempt::<DescribeTopicsRequest>,
-    attempt::<DescribeTopicsResponse>,
-    attempt::<AlterTopicConfigsRequest>,
-    attempt::<AlterTopicConfigsResponse>,
-    attempt::<ProduceResponse>,
-    attempt::<FetchRequest>,
-    attempt::<FetchResponse>,
-    attempt::<SubscribeRequest>,
-    attempt::<SubscribeResponse>,
-    attempt::<SubscribeCreditRequest>,
-    attempt::<UnsubscribeRequest>,
-    attempt::<UnsubscribeResponse>,
-    attempt::<ListOffsetsRequest>,
-    attempt::<ListOffsetsResponse>,
-    attempt::<DeleteRecordsRequest>,
-    attempt::<DeleteRecordsResponse>,
-    attempt::<CreatePartitionsRequest>,
-    attempt::<CreatePartitionsResponse>,
-    attempt::<DescribeConfigsRequest>,
-    attempt::<DescribeConfigsResponse>,
-    attempt::<InitProducerIdRequest>,
-    attempt::<InitProducerIdResponse>,
-    attempt::<FindCoordinatorRequest>,
-    attempt::<FindCoordinatorResponse>,
-    attempt::<ConsumerGroupHeartbeatRequest>,
-    attempt::<ConsumerGroupHeartbeatResponse>,
-    attempt::<OffsetCommitRequest>,
-    attempt::<OffsetCommitResponse>,
-    attempt::<OffsetFetchRequest>,
-    attempt::<OffsetFetchResponse>,
-    attempt::<OffsetDeleteRequest>,
-    attempt::<OffsetDeleteResponse>,
-    attempt::<ListGroupsRequest>,
-    attempt::<ListGroupsResponse>,
-    attempt::<DescribeGroupsRequest>,
-    attempt::<DescribeGroupsResponse>,
-    attempt::<DeleteGroupsRequest>,
-    attempt::<DeleteGroupsResponse>,
-    attempt::<FindTransactionCoordinatorRequest>,
-    attempt::<FindTransactionCoordinatorResponse>,
-    attempt::<InitTransactionsRequest>,
-    attempt::<InitTransactionsResponse>,
-    attempt::<EndTransactionRequest>,
-    attempt::<EndTransactionResponse>,
-    attempt::<TransactionOffsetCommitRequest>,
-    attempt::<TransactionOffsetCommitResponse>,
-    attempt::<StableOffsetFetchRequest>,
-    attempt::<StableOffsetFetchResponse>,
-    attempt::<ListTransactionsRequest>,
-    attempt::<ListTransactionsResponse>,
-    attempt::<DescribeTransactionsRequest>,
-    attempt::<DescribeTransactionsResponse>,
-    attempt::<DescribeProducersRequest>,
-    attempt::<DescribeProducersResponse>,
-    attempt::<AbortTransactionRequest>,
-    attempt::<AbortTransactionResponse>,
-    attempt::<DescribeClusterRequest>,
-    attempt::<DescribeClusterResponse>,
-    attempt::<ChangeVoterRequest>,
-    attempt::<ChangeVoterResponse>,
-    attempt::<RemoveBrokerRequest>,
-    attempt::<RemoveBrokerResponse>,
-    attempt::<DescribeReplicasRequest>,
-    attempt::<DescribeReplicasResponse>,
-    attempt::<ReplicasWithDamage>,
-    attempt::<ElectLeadersRequest>,
-    attempt::<ElectLeadersResponse>,
-    attempt::<ReassignRequest>,
-    attempt::<ReassignResponse>,
-    attempt::<ReassignWithPins>,
-    attempt::<MoveToShardsRequest>,
-    attempt::<MoveToShardsResponse>,
-    attempt::<DescribeBalanceResponse>,
-    attempt::<ShareGroupsRequest>,
-    attempt::<ShareGroupsResponse>,
-    attempt::<ShareGroupHeartbeatRequest>,
-    attempt::<ShareGroupHeartbeatResponse>,
-    attempt::<ShareFetchRequest>,
-    attempt::<ShareFetchResponse>,
-    attempt::<DescribeRemoteLogsRequest>,
-    attempt::<DescribeRemoteLogsResponse>,
-    attempt::<RestoreTopicRequest>,
-    attempt::<RestoreTopicResponse>,
-    attempt::<MirrorsRequest>,
-    attempt::<MirrorsResponse>,
-    attempt::<MirrorAppendRequest>,
-    attempt::<MirrorAppendResponse>,
-    attempt::<MirrorOffsetCommitRequest>,
-    attempt::<DrainBrokerRequest>,
-    attempt::<DrainBrokerResponse>,
-    attempt::<FinalizeUpgradeRequest>,
-    attempt::<FinalizeUpgradeResponse>,
-    attempt::<AlterBrokerConfigsRequest>,
-    attempt::<AlterBrokerConfigsResponse>,
-    attempt::<DescribeUsersRequest>,
-    attempt::<DescribeUsersResponse>,
-    attempt::<AlterUsersRequest>,
-    attempt::<AlterUsersResponse>,
-    attempt::<DescribeAclsRequest>,
-    attempt::<DescribeAclsResponse>,
-    attempt::<AlterAclsRequest>,
-    attempt::<AlterAclsResponse>,
-    attempt::<DescribeQuotasRequest>,
-    attempt::<DescribeQuotasResponse>,
-    attempt::<AlterQuotasRequest>,
-    attempt::<AlterQuotasResponse>,
-    attempt::<DescribeNodeRequest>,
-    attempt::<DescribeNodeResponse>,
-    attempt::<DescribeShardRequest>,
-    attempt::<DescribeShardResponse>,
-    attempt::<DescribeTrafficRequest>,
-    attempt::<DescribeTrafficResponse>,
-];
-
-fn all_metadata() -> Vec<Vec<u8>> {
-    vec![
-        metadata_of(&samples::hello_request()),
-        metadata_of(&samples::hello_response()),
-        metadata_of(&samples::api_versions_response()),
-        metadata_of(&samples::goodbye_push()),
-        metadata_of(&samples::metadata_request()),
-        metadata_of(&samples::metadata_response()),
-        metadata_of(&samples::create_topics_request()),
-        metadata_of(&samples::create_topics_response()),
-        metadata_of(&samples::delete_topics_request()),
-        metadata_of(&samples::delete_topics_response()),
-        metadata_of(&samples::describe_topics_request()),
-        metadata_of(&samples::describe_topics_response()),
-        metadata_of(&samples::alter_topic_configs_request()),
-        metadata_of(&samples::alter_topic_configs_response()),
-        metadata_of(&samples::produce_request(&samples::produce_partitions())),
-        metadata_of(&samples::produce_response()),
-        metadata_of(&samples::fetch_request()),
-        metadata_of(&samples::fetch_response()),
-        metadata_of(&samples::share_fetch_request()),
-        metadata_of(&samples::share_fetch_response()),
-        metadata_of(&samples::subscribe_request()),
-        metadata_of(&samples::subscribe_credit_request()),
-        metadata_of(&samples::unsubscribe_request()),
-        metadata_of(&samples::list_offsets_request()),
-        metadata_of(&samples::list_offsets_response()),
-        metadata_of(&samples::delete_records_request()),
-        metadata_of(&samples::delete_records_response()),
-        metadata_of(&samples::create_partitions_request()),
-        metadata_of(&samples::create_partitions_response()),
-        metadata_of(&samples::describe_configs_request()),
-        metadata_of(&samples::describe_configs_response()),
-        metadata_of(&samples::init_producer_id_request()),
-        metadata_of(&samples::init_producer_id_response()),
-        metadata_of(&samples::find_coordinator_request()),
-        metadata_of(&samples::find_coordinator_response()),
-        metadata_of(&samples::consumer_group_heartbeat_request()),
-        metadata_of(&samples::consumer_group_heartbeat_response()),
-        metadata_of(&samples::offset_commit_request()),
-        metadata_of(&samples::offset_commit_response()),
-        metadata_of(&samples::offset_fetch_request()),
-        metadata_of(&samples::offset_fetch_response()),
-        metadata_of(&samples::offset_delete_request()),
-        metadata_of(&samples::offset_delete_response()),
-        metadata_of(&ListGroupsRequest {}),
-        metadata_of(&samples::list_groups_response()),
-        metadata_of(&samples::describe_groups_request()),
-        metadata_of(&samples::describe_groups_response()),
-        metadata_of(&samples::delete_groups_request()),
-        metadata_of(&samples::delete_groups_response()),
-        metadata_of(&samples::find_transaction_coordinator_request()),
-        metadata_of(&samples::find_transaction_coordinator_response()),
-        metadata_of(&samples::init_transactions_request()),
-        metadata_of(&samples::init_transactions_response()),
-        metadata_of(&samples::end_transaction_request()),
-        metadata_of(&samples::end_transaction_response()),
-        metadata_of(&samples::transaction_offset_commit_request()),
-        metadata_of(&samples::transaction_offset_commit_response()),
-        metadata_of(&samples::stable_offset_fetch_request()),
-        metadata_of(&samples::stable_offset_fetch_response()),
-        metadata_of(&samples::list_transactions_request()),
-        metadata_of(&samples::list_transactions_response()),
-        metadata_of(&samples::describe_transactions_request()),
-        metadata_of(&samples::describe_transactions_response()),
-        metadata_of(&samples::describe_producers_request()),
-        metadata_of(&samples::describe_producers_response()),
-        metadata_of(&samples::abort_transaction_request()),
-        metadata_of(&samples::abort_transaction_response()),
-        metadata_of(&DescribeClusterRequest {}),
-        metadata_of(&samples::describe_cluster_response()),
-        metadata_of(&samples::change_voter_request()),
-        metadata_of(&samples::change_voter_response()),
-        metadata_of(&samples::reassign_with_pins()),
-        metadata_of(&samples::describe_balance_response()),
-        metadata_of(&samples::describe_balance_response_with_automation()),
-        metadata_of(&samples::remove_broker_request()),
-        metadata_of(&samples::remove_broker_response()),
-        metadata_of(&samples::describe_replicas_request()),
-        metadata_of(&samples::describe_replicas_response()),
-        metadata_of(&samples::describe_replicas_response_with_damage()),
-        metadata_of(&samples::elect_leaders_request()),
-        metadata_of(&samples::elect_leaders_response()),
-        metadata_of(&samples::describe_replicas_response_with_shards()),
-        metadata_of(&samples::move_to_shards_request()),
-        metadata_of(&samples::reassign_request()),
-        metadata_of(&samples::reassign_response()),
-        metadata_of(&samples::drain_broker_request()),
-        metadata_of(&samples::drain_broker_response()),
-        metadata_of(&samples::finalize_upgrade_request()),
-        metadata_of(&samples::finalize_upgrade_response()),
-        metadata_of(&samples::alter_broker_configs_request()),
-        metadata_of(&samples::alter_broker_configs_response()),
-        metadata_of(&DescribeUsersRequest::default()),
-        metadata_of(&samples::describe_users_response()),
-        metadata_of(&samples::alter_users_request()),
-        metadata_of(&AlterUsersResponse::default()),
-        metadata_of(&samples::describe_acls_request()),
-        metadata_of(&samples::describe_acls_response()),
-        metadata_of(&samples::alter_acls_request()),
-        metadata_of(&samples::alter_acls_response()),
-        metadata_of(&DescribeQuotasRequest::default()),
-        metadata_of(&samples::describe_quotas_response()),
-        metadata_of(&samples::alter_quotas_request()),
-        metadata_of(&AlterQuotasResponse::default()),
-        metadata_of(&samples::describe_node_response()),
-        metadata_of(&DescribeShardRequest::default()),
-        metadata_of(&samples::describe_shard_response()),
-        metadata_of(&samples::describe_traffic_response()),
-    ]
-}
-
 #[test]
 fn damaged_metadata_harms_no_decoder() {
+    let all = samples::all();
+    let decoders = BTreeMap::from_iter(all.iter().map(|(.., it)| (it.type_name(), &**it)));
+    let attempt_all = |metadata: &[u8]| {
+        drop(ErrorResponse::decode(metadata));
+        attempt_produce(metadata);
+        decoders.values().for_each(|it| attempt(*it, metadata));
+    };
+    let partitions = samples::produce_partitions();
+    let produce = encode_frame(
+        FrameKind::Request,
+        1,
+        &samples::produce_request(&partitions),
+        0,
+    );
+    let produce = produce.unwrap()[FRAME_HEADER_BYTES..].to_vec();
     let mut random = seeded();
-    for metadata in all_metadata() {
-        for decode in DECODERS {
-            decode(&metadata);
-        }
+    for metadata in all
+        .iter()
+        .map(|(.., it)| metadata_of(&**it))
+        .chain([produce])
+    {
+        attempt_all(&metadata);
         for _ in 0..200 {
-            let damaged = damage(&metadata, &mut random);
-            for decode in DECODERS {
-                decode(&damaged);
-            }
+            attempt_all(&damage(&metadata, &mut random));
         }
     }
 }
@@ -338,13 +106,13 @@ fn shared_tables_and_strings_do_not_expand() {
     assert!(MetadataRequest::decode(&honest).is_ok());
 
     let shared_table = metadata_request_of_shared_parts(1, 100_000, "topic");
-    attempt::<MetadataRequest>(&shared_table);
+    attempt(&samples::metadata_request(), &shared_table);
     assert_eq!(
         MetadataRequest::decode(&shared_table),
         Err(DecodeError::Table(InvalidFlatbuffer::TooManyTables))
     );
     let shared_name = metadata_request_of_shared_parts(100_000, 1, &"x".repeat(1_000));
-    attempt::<MetadataRequest>(&shared_name);
+    attempt(&samples::metadata_request(), &shared_name);
     assert_eq!(
         MetadataRequest::decode(&shared_name),
         Err(DecodeError::Table(InvalidFlatbuffer::ApparentSizeTooLarge))
@@ -364,9 +132,9 @@ fn shared_names_of_a_list_do_not_expand() {
         builder.finish_minimal(table);
         builder.finished_data().to_vec()
     };
-    attempt::<DescribeGroupsRequest>(&list_of(""));
+    attempt(&samples::describe_groups_request(), &list_of(""));
     let long = list_of(&"x".repeat(1_000));
-    attempt::<DescribeGroupsRequest>(&long);
+    attempt(&samples::describe_groups_request(), &long);
     assert_eq!(
         DescribeGroupsRequest::decode(&long),
         Err(DecodeError::Table(

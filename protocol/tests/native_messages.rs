@@ -18,103 +18,14 @@ fn round_trips<M: Message + PartialEq + std::fmt::Debug>(message: M) {
     assert_eq!(M::decode(&metadata_of(&message)), Ok(message));
 }
 
+/// `golden_fixtures` has every message with all its optional parts.
 #[test]
-fn every_message_round_trips() {
-    round_trips(samples::hello_request());
+fn messages_without_their_optional_parts_round_trip() {
     round_trips(HelloRequest::default());
-    round_trips(samples::hello_response());
-    round_trips(ApiVersionsRequest {});
-    round_trips(samples::api_versions_response());
-    round_trips(samples::goodbye_push());
-    round_trips(samples::metadata_request());
     round_trips(MetadataRequest { topics: None });
     round_trips(MetadataRequest {
         topics: Some(vec![]),
     });
-    round_trips(samples::metadata_response());
-    round_trips(samples::create_topics_request());
-    round_trips(samples::create_topics_response());
-    round_trips(samples::delete_topics_request());
-    round_trips(samples::delete_topics_response());
-    round_trips(samples::describe_topics_request());
-    round_trips(samples::describe_topics_response());
-    round_trips(samples::alter_topic_configs_request());
-    round_trips(samples::alter_topic_configs_response());
-    round_trips(samples::produce_response());
-    round_trips(samples::fetch_request());
-    round_trips(samples::fetch_response());
-    round_trips(samples::subscribe_request());
-    round_trips(SubscribeResponse {});
-    round_trips(samples::subscribe_credit_request());
-    round_trips(samples::unsubscribe_request());
-    round_trips(UnsubscribeResponse {});
-    round_trips(samples::list_offsets_request());
-    round_trips(samples::list_offsets_response());
-    round_trips(samples::delete_records_request());
-    round_trips(samples::delete_records_response());
-    round_trips(samples::create_partitions_request());
-    round_trips(samples::create_partitions_response());
-    round_trips(samples::describe_configs_request());
-    round_trips(samples::describe_configs_response());
-    round_trips(samples::init_producer_id_request());
-    round_trips(samples::init_producer_id_response());
-    round_trips(samples::find_coordinator_request());
-    round_trips(samples::find_coordinator_response());
-    round_trips(samples::consumer_group_heartbeat_request());
-    round_trips(samples::consumer_group_heartbeat_response());
-    round_trips(samples::offset_commit_request());
-    round_trips(samples::offset_commit_response());
-    round_trips(samples::offset_fetch_request());
-    round_trips(samples::offset_fetch_response());
-    round_trips(samples::offset_delete_request());
-    round_trips(samples::offset_delete_response());
-    round_trips(ListGroupsRequest {});
-    round_trips(samples::list_groups_response());
-    round_trips(samples::describe_groups_request());
-    round_trips(samples::describe_groups_response());
-    round_trips(samples::delete_groups_request());
-    round_trips(samples::delete_groups_response());
-    round_trips(samples::find_transaction_coordinator_request());
-    round_trips(samples::find_transaction_coordinator_response());
-    round_trips(samples::init_transactions_request());
-    round_trips(samples::init_transactions_response());
-    round_trips(samples::end_transaction_request());
-    round_trips(samples::end_transaction_response());
-    round_trips(samples::transaction_offset_commit_request());
-    round_trips(samples::transaction_offset_commit_response());
-    round_trips(samples::stable_offset_fetch_request());
-    round_trips(samples::stable_offset_fetch_response());
-    round_trips(samples::list_transactions_request());
-    round_trips(samples::list_transactions_response());
-    round_trips(samples::describe_transactions_request());
-    round_trips(samples::describe_transactions_response());
-    round_trips(samples::describe_producers_request());
-    round_trips(samples::describe_producers_response());
-    round_trips(samples::abort_transaction_request());
-    round_trips(samples::abort_transaction_response());
-}
-
-#[test]
-fn messages_about_the_cluster_round_trip() {
-    round_trips(DescribeClusterRequest {});
-    round_trips(samples::describe_cluster_response());
-    round_trips(samples::change_voter_request());
-    round_trips(samples::change_voter_response());
-    round_trips(samples::remove_broker_request());
-    round_trips(samples::remove_broker_response());
-    round_trips(samples::describe_replicas_request());
-    round_trips(samples::describe_replicas_response());
-    round_trips(samples::describe_replicas_response_with_damage());
-    round_trips(samples::elect_leaders_request());
-    round_trips(samples::elect_leaders_response());
-    round_trips(samples::reassign_request());
-    round_trips(samples::reassign_response());
-    round_trips(samples::drain_broker_request());
-    round_trips(samples::drain_broker_response());
-    round_trips(samples::finalize_upgrade_request());
-    round_trips(samples::finalize_upgrade_response());
-    round_trips(samples::alter_broker_configs_request());
-    round_trips(samples::alter_broker_configs_response());
 }
 
 #[test]

@@ -220,6 +220,12 @@ pub(crate) fn alter_broker_configs_response() -> AlterBrokerConfigsResponse {
     }
 }
 
+pub(crate) fn describe_traffic_request() -> DescribeTrafficRequest {
+    let mut request = DescribeTrafficRequest::default();
+    request.duration_ms = 2000;
+    request
+}
+
 pub(crate) fn describe_traffic_response() -> DescribeTrafficResponse {
     let mut wait = ProduceWait::default();
     (wait.cause, wait.follower) = ("follower".to_owned(), Some(BrokerId::new(0)));
@@ -245,6 +251,12 @@ pub(crate) fn describe_traffic_response() -> DescribeTrafficResponse {
     (response.waits, response.topics) = (vec![wait], vec![topic]);
     response.clients = vec![client, ClientTraffic::default()];
     response
+}
+
+pub(crate) fn describe_node_request() -> DescribeNodeRequest {
+    let mut request = DescribeNodeRequest::default();
+    (request.node, request.with_details) = (BrokerId::new(2), true);
+    request
 }
 
 pub(crate) fn describe_node_response() -> DescribeNodeResponse {

@@ -1,6 +1,6 @@
 //! One message of every kind, with every optional part present. Shared by the tests of messages.
-#![allow(dead_code, unused_imports, reason = "each test takes what it needs")]
 
+mod all;
 mod cluster;
 mod groups;
 mod mirrors;
@@ -15,6 +15,7 @@ use corelog_protocol::{
     ProducerEpoch, ProducerId, ShardId, Timestamp, TopicId,
 };
 
+pub(crate) use all::{Sample, all};
 pub(crate) use cluster::*;
 pub(crate) use groups::*;
 pub(crate) use mirrors::*;
@@ -67,6 +68,25 @@ pub(crate) fn hello_response() -> HelloResponse {
         max_frame_metadata: 1024 * 1024,
         max_frame_payload: 100 * 1024 * 1024,
     }
+}
+
+fn hello_from_rack() -> HelloFromRack {
+    HelloFromRack {
+        hello: hello_request(),
+        rack: Some("east".to_owned()),
+    }
+}
+
+fn hello_with_token() -> HelloWithToken {
+    HelloWithToken::new(hello_response(), b"first".to_vec(), 2000)
+}
+
+fn authenticate_request() -> AuthenticateRequest {
+    AuthenticateRequest::new(Some("PLAIN".to_owned()), b"second".to_vec())
+}
+
+fn authenticate_response() -> AuthenticateResponse {
+    AuthenticateResponse::new(b"third".to_vec(), 2000)
 }
 
 pub(crate) fn api_versions_response() -> ApiVersionsResponse {
