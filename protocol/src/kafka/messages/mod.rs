@@ -88,7 +88,20 @@ mod hostile;
 mod tests;
 
 macro_rules! apis {
-    ($($name:ident = $key:literal, $request:ident, $response:ident;)*) => {
+    ($(
+        $(#[$attribute:meta])*
+        $name:ident = $key:literal, $module:ident::{$request:ident, $response:ident};
+    )*) => {
+        $($(#[$attribute])* pub use $module::{$request, $response};)*
+
+        /// Passes the names of all messages to another macro.
+        #[cfg(test)]
+        macro_rules! with_messages {
+            ($then:ident) => { $then! { $($request $response)* } };
+        }
+        #[cfg(test)]
+        use with_messages;
+
         /// The supported Kafka APIs.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i16)]
@@ -166,152 +179,76 @@ macro_rules! apis {
 
 use crate::kafka::KafkaMessage;
 
-pub use add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
-pub use add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
-pub use add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
-pub use alter_client_quotas::{AlterClientQuotasRequest, AlterClientQuotasResponse};
-pub use alter_configs::{AlterConfigsRequest, AlterConfigsResponse};
-pub use alter_partition_reassignments::{
-    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
-};
-pub use alter_replica_log_dirs::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
-pub use alter_user_scram_credentials::{
-    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
-};
-pub use api_versions::{ApiVersionsRequest, ApiVersionsResponse};
-pub use consumer_group_describe::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
-pub use consumer_group_heartbeat::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
-pub use create_acls::{CreateAclsRequest, CreateAclsResponse};
-pub use create_partitions::{CreatePartitionsRequest, CreatePartitionsResponse};
-pub use create_topics::{CreateTopicsRequest, CreateTopicsResponse};
-pub use delete_acls::{DeleteAclsRequest, DeleteAclsResponse};
-pub use delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
-pub use delete_records::{DeleteRecordsRequest, DeleteRecordsResponse};
-pub use delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse};
-pub use describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
-pub use describe_client_quotas::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
-pub use describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
-pub use describe_configs::{DescribeConfigsRequest, DescribeConfigsResponse};
-pub use describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
-pub use describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResponse};
-pub use describe_producers::{DescribeProducersRequest, DescribeProducersResponse};
-pub use describe_quorum::{DescribeQuorumRequest, DescribeQuorumResponse};
-pub use describe_topic_partitions::{
-    DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
-};
-pub use describe_transactions::{DescribeTransactionsRequest, DescribeTransactionsResponse};
-pub use describe_user_scram_credentials::{
-    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
-};
-pub use elect_leaders::{ElectLeadersRequest, ElectLeadersResponse};
-pub use end_txn::{EndTxnRequest, EndTxnResponse};
-pub use fetch::{FetchRequest, FetchResponse};
-pub use find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
-pub use heartbeat::{HeartbeatRequest, HeartbeatResponse};
-pub use incremental_alter_configs::{
-    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
-};
-pub use init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
-pub use join_group::{JoinGroupRequest, JoinGroupResponse};
-pub use leave_group::{LeaveGroupRequest, LeaveGroupResponse};
-pub use list_config_resources::{ListConfigResourcesRequest, ListConfigResourcesResponse};
-pub use list_groups::{ListGroupsRequest, ListGroupsResponse};
-pub use list_offsets::{ListOffsetsRequest, ListOffsetsResponse};
-pub use list_partition_reassignments::{
-    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
-};
-pub use list_transactions::{ListTransactionsRequest, ListTransactionsResponse};
-pub use metadata::{MetadataRequest, MetadataResponse};
-pub use offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
-pub use offset_delete::{OffsetDeleteRequest, OffsetDeleteResponse};
-pub use offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
-pub use offset_for_leader_epoch::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
-pub use produce::{ProduceRequest, ProduceResponse};
-pub use remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
-pub use sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
-pub use sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
-pub use sync_group::{SyncGroupRequest, SyncGroupResponse};
-pub use txn_offset_commit::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
-pub use unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
-pub use update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
-pub use write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
-
-#[doc(hidden)]
-pub use {
-    alter_share_group_offsets::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse},
-    delete_share_group_offsets::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse},
-    describe_share_group_offsets::{
-        DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
-    },
-    share_acknowledge::{ShareAcknowledgeRequest, ShareAcknowledgeResponse},
-    share_fetch::{ShareFetchRequest, ShareFetchResponse},
-    share_group_describe::{ShareGroupDescribeRequest, ShareGroupDescribeResponse},
-    share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse},
-};
-
 apis! {
-    Produce = 0, ProduceRequest, ProduceResponse;
-    Fetch = 1, FetchRequest, FetchResponse;
-    ListOffsets = 2, ListOffsetsRequest, ListOffsetsResponse;
-    Metadata = 3, MetadataRequest, MetadataResponse;
-    OffsetCommit = 8, OffsetCommitRequest, OffsetCommitResponse;
-    OffsetFetch = 9, OffsetFetchRequest, OffsetFetchResponse;
-    FindCoordinator = 10, FindCoordinatorRequest, FindCoordinatorResponse;
-    JoinGroup = 11, JoinGroupRequest, JoinGroupResponse;
-    Heartbeat = 12, HeartbeatRequest, HeartbeatResponse;
-    LeaveGroup = 13, LeaveGroupRequest, LeaveGroupResponse;
-    SyncGroup = 14, SyncGroupRequest, SyncGroupResponse;
-    DescribeGroups = 15, DescribeGroupsRequest, DescribeGroupsResponse;
-    ListGroups = 16, ListGroupsRequest, ListGroupsResponse;
-    SaslHandshake = 17, SaslHandshakeRequest, SaslHandshakeResponse;
-    ApiVersions = 18, ApiVersionsRequest, ApiVersionsResponse;
-    CreateTopics = 19, CreateTopicsRequest, CreateTopicsResponse;
-    DeleteTopics = 20, DeleteTopicsRequest, DeleteTopicsResponse;
-    DeleteRecords = 21, DeleteRecordsRequest, DeleteRecordsResponse;
-    InitProducerId = 22, InitProducerIdRequest, InitProducerIdResponse;
-    OffsetForLeaderEpoch = 23, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse;
-    AddPartitionsToTxn = 24, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse;
-    AddOffsetsToTxn = 25, AddOffsetsToTxnRequest, AddOffsetsToTxnResponse;
-    EndTxn = 26, EndTxnRequest, EndTxnResponse;
-    WriteTxnMarkers = 27, WriteTxnMarkersRequest, WriteTxnMarkersResponse;
-    TxnOffsetCommit = 28, TxnOffsetCommitRequest, TxnOffsetCommitResponse;
-    DescribeAcls = 29, DescribeAclsRequest, DescribeAclsResponse;
-    CreateAcls = 30, CreateAclsRequest, CreateAclsResponse;
-    DeleteAcls = 31, DeleteAclsRequest, DeleteAclsResponse;
-    DescribeConfigs = 32, DescribeConfigsRequest, DescribeConfigsResponse;
-    AlterConfigs = 33, AlterConfigsRequest, AlterConfigsResponse;
-    AlterReplicaLogDirs = 34, AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse;
-    DescribeLogDirs = 35, DescribeLogDirsRequest, DescribeLogDirsResponse;
-    SaslAuthenticate = 36, SaslAuthenticateRequest, SaslAuthenticateResponse;
-    CreatePartitions = 37, CreatePartitionsRequest, CreatePartitionsResponse;
-    DeleteGroups = 42, DeleteGroupsRequest, DeleteGroupsResponse;
-    ElectLeaders = 43, ElectLeadersRequest, ElectLeadersResponse;
-    IncrementalAlterConfigs = 44, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse;
-    AlterPartitionReassignments = 45, AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse;
-    ListPartitionReassignments = 46, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse;
-    OffsetDelete = 47, OffsetDeleteRequest, OffsetDeleteResponse;
-    DescribeClientQuotas = 48, DescribeClientQuotasRequest, DescribeClientQuotasResponse;
-    AlterClientQuotas = 49, AlterClientQuotasRequest, AlterClientQuotasResponse;
-    DescribeUserScramCredentials = 50, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse;
-    AlterUserScramCredentials = 51, AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse;
-    DescribeQuorum = 55, DescribeQuorumRequest, DescribeQuorumResponse;
-    UpdateFeatures = 57, UpdateFeaturesRequest, UpdateFeaturesResponse;
-    DescribeCluster = 60, DescribeClusterRequest, DescribeClusterResponse;
-    DescribeProducers = 61, DescribeProducersRequest, DescribeProducersResponse;
-    UnregisterBroker = 64, UnregisterBrokerRequest, UnregisterBrokerResponse;
-    DescribeTransactions = 65, DescribeTransactionsRequest, DescribeTransactionsResponse;
-    ListTransactions = 66, ListTransactionsRequest, ListTransactionsResponse;
-    ConsumerGroupHeartbeat = 68, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse;
-    ConsumerGroupDescribe = 69, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse;
-    ListConfigResources = 74, ListConfigResourcesRequest, ListConfigResourcesResponse;
-    DescribeTopicPartitions = 75, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;
-    ShareGroupHeartbeat = 76, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse;
-    ShareGroupDescribe = 77, ShareGroupDescribeRequest, ShareGroupDescribeResponse;
-    ShareFetch = 78, ShareFetchRequest, ShareFetchResponse;
-    ShareAcknowledge = 79, ShareAcknowledgeRequest, ShareAcknowledgeResponse;
-    AddRaftVoter = 80, AddRaftVoterRequest, AddRaftVoterResponse;
-    RemoveRaftVoter = 81, RemoveRaftVoterRequest, RemoveRaftVoterResponse;
-    DescribeShareGroupOffsets = 90, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse;
-    AlterShareGroupOffsets = 91, AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse;
-    DeleteShareGroupOffsets = 92, DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse;
+    Produce = 0, produce::{ProduceRequest, ProduceResponse};
+    Fetch = 1, fetch::{FetchRequest, FetchResponse};
+    ListOffsets = 2, list_offsets::{ListOffsetsRequest, ListOffsetsResponse};
+    Metadata = 3, metadata::{MetadataRequest, MetadataResponse};
+    OffsetCommit = 8, offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
+    OffsetFetch = 9, offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
+    FindCoordinator = 10, find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
+    JoinGroup = 11, join_group::{JoinGroupRequest, JoinGroupResponse};
+    Heartbeat = 12, heartbeat::{HeartbeatRequest, HeartbeatResponse};
+    LeaveGroup = 13, leave_group::{LeaveGroupRequest, LeaveGroupResponse};
+    SyncGroup = 14, sync_group::{SyncGroupRequest, SyncGroupResponse};
+    DescribeGroups = 15, describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
+    ListGroups = 16, list_groups::{ListGroupsRequest, ListGroupsResponse};
+    SaslHandshake = 17, sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
+    ApiVersions = 18, api_versions::{ApiVersionsRequest, ApiVersionsResponse};
+    CreateTopics = 19, create_topics::{CreateTopicsRequest, CreateTopicsResponse};
+    DeleteTopics = 20, delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse};
+    DeleteRecords = 21, delete_records::{DeleteRecordsRequest, DeleteRecordsResponse};
+    InitProducerId = 22, init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
+    OffsetForLeaderEpoch = 23, offset_for_leader_epoch::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
+    AddPartitionsToTxn = 24, add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+    AddOffsetsToTxn = 25, add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
+    EndTxn = 26, end_txn::{EndTxnRequest, EndTxnResponse};
+    WriteTxnMarkers = 27, write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+    TxnOffsetCommit = 28, txn_offset_commit::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+    DescribeAcls = 29, describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
+    CreateAcls = 30, create_acls::{CreateAclsRequest, CreateAclsResponse};
+    DeleteAcls = 31, delete_acls::{DeleteAclsRequest, DeleteAclsResponse};
+    DescribeConfigs = 32, describe_configs::{DescribeConfigsRequest, DescribeConfigsResponse};
+    AlterConfigs = 33, alter_configs::{AlterConfigsRequest, AlterConfigsResponse};
+    AlterReplicaLogDirs = 34, alter_replica_log_dirs::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
+    DescribeLogDirs = 35, describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+    SaslAuthenticate = 36, sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+    CreatePartitions = 37, create_partitions::{CreatePartitionsRequest, CreatePartitionsResponse};
+    DeleteGroups = 42, delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
+    ElectLeaders = 43, elect_leaders::{ElectLeadersRequest, ElectLeadersResponse};
+    IncrementalAlterConfigs = 44, incremental_alter_configs::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
+    AlterPartitionReassignments = 45, alter_partition_reassignments::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
+    ListPartitionReassignments = 46, list_partition_reassignments::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
+    OffsetDelete = 47, offset_delete::{OffsetDeleteRequest, OffsetDeleteResponse};
+    DescribeClientQuotas = 48, describe_client_quotas::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
+    AlterClientQuotas = 49, alter_client_quotas::{AlterClientQuotasRequest, AlterClientQuotasResponse};
+    DescribeUserScramCredentials = 50, describe_user_scram_credentials::{DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse};
+    AlterUserScramCredentials = 51, alter_user_scram_credentials::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
+    DescribeQuorum = 55, describe_quorum::{DescribeQuorumRequest, DescribeQuorumResponse};
+    UpdateFeatures = 57, update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
+    DescribeCluster = 60, describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
+    DescribeProducers = 61, describe_producers::{DescribeProducersRequest, DescribeProducersResponse};
+    UnregisterBroker = 64, unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+    DescribeTransactions = 65, describe_transactions::{DescribeTransactionsRequest, DescribeTransactionsResponse};
+    ListTransactions = 66, list_transactions::{ListTransactionsRequest, ListTransactionsResponse};
+    ConsumerGroupHeartbeat = 68, consumer_group_heartbeat::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+    ConsumerGroupDescribe = 69, consumer_group_describe::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
+    ListConfigResources = 74, list_config_resources::{ListConfigResourcesRequest, ListConfigResourcesResponse};
+    DescribeTopicPartitions = 75, describe_topic_partitions::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
+    #[doc(hidden)]
+    ShareGroupHeartbeat = 76, share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+    #[doc(hidden)]
+    ShareGroupDescribe = 77, share_group_describe::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
+    #[doc(hidden)]
+    ShareFetch = 78, share_fetch::{ShareFetchRequest, ShareFetchResponse};
+    #[doc(hidden)]
+    ShareAcknowledge = 79, share_acknowledge::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
+    AddRaftVoter = 80, add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
+    RemoveRaftVoter = 81, remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
+    #[doc(hidden)]
+    DescribeShareGroupOffsets = 90, describe_share_group_offsets::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
+    #[doc(hidden)]
+    AlterShareGroupOffsets = 91, alter_share_group_offsets::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
+    #[doc(hidden)]
+    DeleteShareGroupOffsets = 92, delete_share_group_offsets::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
 }
