@@ -15,11 +15,12 @@ use corelog_protocol::{ShardId, TopicId};
 use corelog_runtime::testing::{allocations, launch_for_test, task_polls};
 use corelog_runtime::{BufferPool, Listener, Progress, Storage, beside, spawn};
 use corelog_shard::testing::one_topic::{BROKER, OneTopic};
+use corelog_shard::testing::parts::only_shard;
+use corelog_shard::{Shard, ShardParts};
 
 use crate::admin::NoAdmin;
 use crate::kafka::{KafkaListener, Nodes};
 use crate::native::NativeListener;
-use crate::native::tests::fixture::only_shard;
 use crate::{Acceptor, ListenerOptions, ReceiveBudget};
 use clients::{Client, KafkaClient, NativeClient};
 
@@ -97,7 +98,10 @@ fn with_broker<T: Send + 'static>(
         );
         let log = log.await.unwrap();
         log.use_cache_ring();
-        let shard = only_shard(&log, &pool, &Rc::default(), 256);
+        let shard = Shard::new(ShardParts {
+            mailbox_capacity: 256,
+            ..only_shard(log, pool)
+        });
         shard
             .open_partitions(Arc::new(TOPIC.image()), &recovered, &Progress::default())
             .await;

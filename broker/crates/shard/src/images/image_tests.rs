@@ -9,9 +9,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_config::BrokerConfig;
 use corelog_log::directories::DeletedTopics;
-use corelog_log::{JournalOptions, KnownTopics, LogOptions, ShardLog, recover};
+use corelog_log::{KnownTopics, ShardLog, recover};
 use corelog_metadata::{
     BrokerDefaults, BrokerRegistration, Incarnation, MetadataImage, MetadataRecord, PartitionImage,
 };
@@ -19,15 +18,16 @@ use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{BrokerId, Compression, PartitionIndex, ShardId, Timestamp, TopicId};
 use corelog_runtime::sim::Operation;
 use corelog_runtime::{
-    BufferPool, Mesh, Progress, SimulatedDisk, Simulator, Storage, sleep, timeout, unix_millis,
+    BufferPool, Progress, SimulatedDisk, Simulator, Storage, sleep, timeout, unix_millis,
 };
 use corelog_types::TopicPartition;
 use futures_util::future::join;
 
+use crate::Shard;
 use crate::coordination::coordinator_log::append_of;
 use crate::replicas::PartitionSlot;
 use crate::testing::one_topic::{BROKER, INCARNATION, OneTopic};
-use crate::{OffsetsTopicOptions, Shard, ShardParts};
+use crate::testing::parts::{log_options, only_shard};
 
 const ORDERS: OneTopic = OneTopic {
     id: TopicId::from_bytes([8; 16]),
@@ -51,35 +51,15 @@ async fn start(disk: &SimulatedDisk, known: &KnownTopics, image: MetadataImage) 
     let storage = Storage::simulated(disk.clone());
     let recovered = recover(&storage, known).await.unwrap();
     let pool = BufferPool::new(32 << 20);
-    let options = LogOptions {
-        journal: JournalOptions {
-            file_bytes: 1 << 20,
-            files: 2,
-            checkpoint_bytes: 256 << 10,
-            ..JournalOptions::default()
-        },
-        write_out_bytes: 64 << 10,
-        ..LogOptions::default()
-    };
     let id = ShardId::new(0);
-    let log = ShardLog::start_alone(storage, pool.clone(), options, id, recovered.generation);
-    let shard = Shard::new(ShardParts {
+    let log = ShardLog::start_alone(
+        storage,
+        pool.clone(),
+        log_options(),
         id,
-        shards: 1,
-        broker_id: BROKER,
-        incarnation: INCARNATION,
-        mesh: Mesh::new(1, 16).pop().unwrap(),
-        log: log.await.unwrap(),
-        pool,
-        data_dir: "simulated".into(),
-        metrics: Rc::default(),
-        defaults: BrokerDefaults::default(),
-        mailbox_capacity: 64,
-        mesh_messages: 16,
-        coordinators: Default::default(),
-        offsets_topic: OffsetsTopicOptions::from(&BrokerConfig::default()),
-        transactions: Default::default(),
-    });
+        recovered.generation,
+    );
+    let shard = Shard::new(only_shard(log.await.unwrap(), pool));
     let (image, progress) = (Arc::new(image), Progress::default());
     shard.open_partitions(image, &recovered, &progress).await;
     shard

@@ -3,13 +3,11 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::cell::Cell;
-use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use corelog_config::BrokerConfig;
 use corelog_log::{JournalOptions, LogOptions, ShardLog, recover};
-use corelog_metadata::{BrokerDefaults, shard_of};
+use corelog_metadata::shard_of;
 use corelog_protocol::{IsolationLevel, OffsetQuery, PartitionIndex, ShardId, TopicId};
 use corelog_replica::partition::{
     ListOffsetsCommand, OffsetSpec, ProduceProtocol, ReadFrom, SubmittedProduce,
@@ -19,8 +17,9 @@ use corelog_types::TopicPartition;
 use futures_util::FutureExt;
 
 use crate::coordination::coordinator_log::append_of;
-use crate::testing::one_topic::{BROKER, INCARNATION, OneTopic};
-use crate::{OffsetsTopicOptions, Shard, ShardMessage, ShardParts};
+use crate::testing::one_topic::OneTopic;
+use crate::testing::parts::only_shard;
+use crate::{Shard, ShardMessage, ShardParts};
 
 const ORDERS: OneTopic = OneTopic {
     id: TopicId::from_bytes([8; 16]),
@@ -45,21 +44,10 @@ async fn start(storage: Storage, mesh: MeshPort<ShardMessage>) -> Shard {
     };
     let log = ShardLog::start_alone(storage, pool.clone(), options, HERE, recovered.generation);
     let shard = Shard::new(ShardParts {
-        id: HERE,
         shards: SHARDS,
-        broker_id: BROKER,
-        incarnation: INCARNATION,
         mesh,
-        log: log.await.unwrap(),
-        pool,
-        data_dir: "simulated".into(),
-        metrics: Rc::default(),
-        defaults: BrokerDefaults::default(),
-        mailbox_capacity: 64,
         mesh_messages: 1,
-        coordinators: Default::default(),
-        offsets_topic: OffsetsTopicOptions::from(&BrokerConfig::default()),
-        transactions: Default::default(),
+        ..only_shard(log.await.unwrap(), pool)
     });
     let (image, progress) = (Arc::new(ORDERS.image()), Progress::default());
     shard.open_partitions(image, &recovered, &progress).await;

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_config::BrokerConfig;
-use corelog_coordinator::group::coordinator::CoordinatorConfig;
 use corelog_log::{JournalOptions, LogOptions, Recovered, ShardLog, recover};
-use corelog_metadata::{BrokerDefaults, MetadataRecord};
+use corelog_metadata::MetadataRecord;
 use corelog_protocol::{ShardId, TopicId};
-use corelog_runtime::{BufferPool, Listener, Mesh, Progress, Storage, sleep, timeout};
+use corelog_runtime::{BufferPool, Listener, Progress, Storage, sleep, timeout};
 use corelog_security::SecurityRecord;
-use corelog_shard::testing::one_topic::{BROKER, INCARNATION, OneTopic};
-use corelog_shard::{OffsetsTopicOptions, Router, Shard, ShardParts};
+use corelog_shard::testing::one_topic::OneTopic;
+use corelog_shard::testing::parts::only_shard;
+use corelog_shard::{Router, Shard, ShardParts};
 use corelog_telemetry::metrics::ShardMetrics;
 
 use crate::admin::NoAdmin;
@@ -74,7 +74,11 @@ impl Broker {
             .await
             .unwrap();
         let metrics = Rc::<ShardMetrics>::default();
-        let shard = only_shard(&log, &pool, &metrics, 4);
+        let shard = Shard::new(ShardParts {
+            metrics: Rc::clone(&metrics),
+            mailbox_capacity: 4,
+            ..only_shard(log.clone(), pool.clone())
+        });
         let progress = Progress::default();
         shard
             .open_partitions(Arc::new(ONLY.image()), &recovered, &progress)
@@ -160,32 +164,6 @@ impl Broker {
             .await
             .unwrap_or_else(|_| panic!("{context}: {} bytes never come back", pool.in_use()));
     }
-}
-
-pub(crate) fn only_shard(
-    log: &ShardLog,
-    pool: &BufferPool,
-    metrics: &Rc<ShardMetrics>,
-    mailbox_capacity: usize,
-) -> Shard {
-    let mesh = Mesh::new(1, 16).pop().unwrap();
-    Shard::new(ShardParts {
-        id: SHARD,
-        shards: 1,
-        broker_id: BROKER,
-        incarnation: INCARNATION,
-        mesh,
-        log: log.clone(),
-        pool: pool.clone(),
-        data_dir: std::path::PathBuf::from("simulated"),
-        metrics: Rc::clone(metrics),
-        defaults: BrokerDefaults::default(),
-        mailbox_capacity,
-        mesh_messages: 16,
-        coordinators: CoordinatorConfig::default(),
-        offsets_topic: OffsetsTopicOptions::from(&BrokerConfig::default()),
-        transactions: Default::default(),
-    })
 }
 
 fn log_options() -> LogOptions {

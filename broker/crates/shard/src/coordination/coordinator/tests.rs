@@ -13,24 +13,21 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_config::BrokerConfig;
-use corelog_coordinator::group::coordinator::{
-    Command, Commit, CoordinatorConfig, MemberIdentity, Response,
-};
-use corelog_log::{JournalOptions, LogOptions, ShardLog, recover};
-use corelog_metadata::{BrokerDefaults, OFFSETS_TOPIC};
+use corelog_coordinator::group::coordinator::{Command, Commit, MemberIdentity, Response};
+use corelog_log::{ShardLog, recover};
+use corelog_metadata::OFFSETS_TOPIC;
 use corelog_protocol::{ErrorCode, PartitionIndex, ShardId, TopicId};
 use corelog_runtime::sim::{Fault, Operation};
 use corelog_runtime::testing::seeds;
-use corelog_runtime::{BufferPool, Mesh, Progress, Simulator, Storage, now, sleep};
-use corelog_telemetry::metrics::ShardMetrics;
+use corelog_runtime::{BufferPool, Progress, Simulator, Storage, now, sleep};
 use corelog_types::{ApiError, GroupId};
 use futures_util::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::testing::one_topic::{BROKER, INCARNATION, OneTopic};
-use crate::{OffsetsTopicOptions, Router, Shard, ShardParts};
+use crate::testing::parts::{log_options, only_shard};
+use crate::{Router, Shard, ShardParts};
 
 const OFFSETS: TopicId = TopicId::from_bytes([7; 16]);
 const PARTITIONS: i32 = 2;
@@ -59,21 +56,8 @@ impl Broker {
             .await
             .ok()?;
         let shard = Shard::new(ShardParts {
-            id: SHARD,
-            shards: 1,
-            broker_id: BROKER,
-            incarnation: INCARNATION,
-            mesh: Mesh::new(1, 16).pop().unwrap(),
-            log,
-            pool,
-            data_dir: std::path::PathBuf::from("simulated"),
-            metrics: Rc::<ShardMetrics>::default(),
-            defaults: BrokerDefaults::default(),
             mailbox_capacity: 4,
-            mesh_messages: 16,
-            coordinators: CoordinatorConfig::default(),
-            offsets_topic: OffsetsTopicOptions::from(&BrokerConfig::default()),
-            transactions: Default::default(),
+            ..only_shard(log, pool)
         });
         let progress = Progress::default();
         shard
@@ -84,19 +68,6 @@ impl Broker {
 
     fn router(&self) -> Router {
         self.shard.router()
-    }
-}
-
-fn log_options() -> LogOptions {
-    LogOptions {
-        journal: JournalOptions {
-            file_bytes: 1 << 20,
-            files: 2,
-            checkpoint_bytes: 256 << 10,
-            ..JournalOptions::default()
-        },
-        write_out_bytes: 64 << 10,
-        ..LogOptions::default()
     }
 }
 

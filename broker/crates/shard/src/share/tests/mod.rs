@@ -10,7 +10,6 @@ mod fetching;
 mod memory;
 mod subscribing;
 
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,10 +17,9 @@ use corelog_config::BrokerConfig;
 use corelog_coordinator::group::coordinator::{Command, CoordinatorConfig};
 use corelog_coordinator::group::share::{NewStartOffset, ShareCommand};
 use corelog_coordinator::share::Acknowledgement;
-use corelog_log::{JournalOptions, KnownTopics, LogOptions, ShardLog, recover};
+use corelog_log::{KnownTopics, LogOptions, ShardLog, recover};
 use corelog_metadata::{
-    BrokerDefaults, MetadataRecord, OFFSETS_TOPIC, PartitionChange, SHARE_GROUPS_LEVEL,
-    SettingsOwner, shard_of,
+    MetadataRecord, OFFSETS_TOPIC, PartitionChange, SHARE_GROUPS_LEVEL, SettingsOwner, shard_of,
 };
 use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{
@@ -36,8 +34,9 @@ use futures_util::future::{join, join_all};
 
 use super::{ShareFetchParams, ShareOutcome, ShareSession};
 use crate::coordination::coordinator_log::append_of;
-use crate::testing::one_topic::{BROKER, INCARNATION, OneTopic};
-use crate::{OffsetsTopicOptions, Router, Shard, ShardMessage, ShardParts};
+use crate::testing::one_topic::{BROKER, OneTopic};
+use crate::testing::parts::{log_options, only_shard};
+use crate::{Router, Shard, ShardMessage, ShardParts};
 
 const SHARDS: u16 = 2;
 const GROUP: &str = "workers";
@@ -236,12 +235,7 @@ async fn start_shard(id: ShardId, mesh: MeshPort<ShardMessage>, disk: &Simulated
     let (storage, pool) = (Storage::simulated(disk.clone()), BufferPool::new(16 << 20));
     let recovered = recover(&storage, &known).await.unwrap();
     let options = LogOptions {
-        journal: JournalOptions {
-            file_bytes: 1 << 20,
-            files: 2,
-            checkpoint_bytes: 256 << 10,
-            ..JournalOptions::default()
-        },
+        journal: log_options().journal,
         lent_bytes: 4 << 20,
         ..LogOptions::default()
     };
@@ -249,22 +243,13 @@ async fn start_shard(id: ShardId, mesh: MeshPort<ShardMessage>, disk: &Simulated
     let shard = Shard::new(ShardParts {
         id,
         shards: SHARDS,
-        broker_id: BROKER,
-        incarnation: INCARNATION,
         mesh,
-        log: log.await.unwrap(),
-        pool,
-        data_dir: "simulated".into(),
-        metrics: Rc::default(),
-        defaults: BrokerDefaults::default(),
-        mailbox_capacity: 64,
         mesh_messages: 64,
         coordinators: CoordinatorConfig {
             share_memory_bytes: 128 << 10,
             ..CoordinatorConfig::default()
         },
-        offsets_topic: OffsetsTopicOptions::from(&BrokerConfig::default()),
-        transactions: Default::default(),
+        ..only_shard(log.await.unwrap(), pool)
     });
     let image = Arc::new(OFFSETS.image().apply(&records).unwrap());
     shard
