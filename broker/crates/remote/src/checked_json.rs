@@ -43,6 +43,19 @@ pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FileError> {
     serde_json::from_str(content).map_err(|error| damaged(&error.to_string()))
 }
 
+/// Reads the file that was found at `key`, which must be the key that its content names.
+pub(crate) fn parse_at<T: DeserializeOwned>(
+    bytes: &[u8],
+    key: &str,
+    key_of: fn(&T) -> String,
+) -> Result<T, FileError> {
+    let file = parse(bytes)?;
+    match key_of(&file) {
+        own if own == key => Ok(file),
+        own => Err(FileError::Misplaced(own)),
+    }
+}
+
 fn split(bytes: &[u8]) -> Option<(u32, u32, &str)> {
     let rest = str::from_utf8(bytes).ok()?.strip_prefix(BEFORE_VERSION)?;
     let (version, rest) = rest.split_once(",\"crc32c\":")?;

@@ -78,10 +78,6 @@ impl GroupsFile {
 
     /// Reads the file that was found at `key`.
     pub fn parse(bytes: &[u8], key: &str) -> Result<Self, FileError> {
-        let file: Self = checked_json::parse(bytes)?;
-        match file.key() == key {
-            true => Ok(file),
-            false => Err(FileError::Misplaced(file.key())),
-        }
+        checked_json::parse_at(bytes, key, Self::key)
     }
 }
