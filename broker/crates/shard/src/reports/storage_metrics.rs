@@ -122,6 +122,7 @@ impl ShardStorage {
         }
 
         if let Some(free) = self.log().free_space() {
+            let others = snapshot.gauges.len();
             metrics! {
                 to snapshot;
                 /// What is left of the data directory's file system.
@@ -132,7 +133,8 @@ impl ShardStorage {
                 gauge disk_total_bytes = free.total_bytes;
             }
             // Some file systems do not report these.
-            snapshot.gauges.retain(|(.., count)| *count < u64::MAX);
+            let unknown = snapshot.gauges.extract_if(others.., |it| it.2 == u64::MAX);
+            unknown.for_each(drop);
         }
     }
 }
