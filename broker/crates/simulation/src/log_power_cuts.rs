@@ -12,7 +12,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_log::canary::{Canary, plant};
+use corelog_log::canary::Canary;
 use corelog_log::testing::model::{Fault, Model};
 use corelog_log::testing::rig::{
     EPOCH, batch, small_options, start, start_any, start_shards, storage, synced,
@@ -145,9 +145,7 @@ fn one_flush_saves_a_large_append_and_what_the_journal_says_of_it() {
     };
     assert_eq!(seeds(SEEDS / 10).find(|seed| is_lost(*seed)), None);
     for canary in [Canary::JournalFsyncSkipped, Canary::FlushedTooEarly] {
-        plant(Some(canary));
-        let caught = (0..SEEDS).find(|seed| is_lost(*seed));
-        plant(None);
+        let caught = canary.planted(|| (0..SEEDS).find(|seed| is_lost(*seed)));
         let seed = caught.unwrap_or_else(|| panic!("no seed caught {canary:?}"));
         assert!(!is_lost(seed), "without the bug");
     }
@@ -253,9 +251,7 @@ fn partition_metadata_is_durable_before_the_partition_is_served() {
         watched_disk.contents(claim).is_none()
     };
     assert!(!(0..20).any(loses_claim));
-    plant(Some(Canary::ClaimNotSynced));
-    let is_caught = (0..20).any(loses_claim);
-    plant(None);
+    let is_caught = Canary::ClaimNotSynced.planted(|| (0..20).any(loses_claim));
     assert!(is_caught);
 }
 
@@ -318,9 +314,7 @@ fn what_was_written_for_long_is_durable() {
         })
     };
     assert!((0..20).all(|seed| lost(seed) == 0));
-    plant(Some(Canary::AgeForgotten));
-    let is_caught = (0..20).any(|seed| lost(seed) > 0);
-    plant(None);
+    let is_caught = Canary::AgeForgotten.planted(|| (0..20).any(|seed| lost(seed) > 0));
     assert!(is_caught);
 }
 
@@ -346,9 +340,7 @@ fn assert_is_caught(canary: Canary, is_caught: impl Fn(&Fault) -> bool) {
 fn assert_is_caught_after(stop: Stop, canary: Canary, is_caught: impl Fn(&Fault) -> bool) {
     // The bug may also make the workload panic on what it reads. Such a seed does not count.
     let shows = |seed: &u64| matches!(std::panic::catch_unwind(|| run_seed(*seed, stop)), Ok(Err(fault)) if is_caught(&fault));
-    plant(Some(canary));
-    let caught = (0..SEEDS).find(shows);
-    plant(None);
+    let caught = canary.planted(|| (0..SEEDS).find(shows));
     let seed = caught.unwrap_or_else(|| panic!("no seed caught {canary:?}"));
     assert_eq!(run_seed(seed, stop), Ok(()), "without the bug");
 }

@@ -7,7 +7,7 @@
 
 use std::panic::catch_unwind;
 
-use corelog_log::canary::{Canary, plant};
+use corelog_log::canary::Canary;
 use corelog_log::testing::volume_faults::{Mix, run_seed, run_seeds};
 
 #[test]
@@ -34,9 +34,7 @@ fn a_start_that_takes_a_snapshot_for_a_crash_is_caught() {
 fn assert_is_caught(canary: Canary, mix: Mix) {
     // The bug may also make the workload panic on what it reads. Such a seed does not count.
     let shows = |seed: &u64| matches!(catch_unwind(|| run_seed(*seed, mix)), Ok(Err(_)));
-    plant(Some(canary));
-    let caught = (0..500).find(shows);
-    plant(None);
+    let caught = canary.planted(|| (0..500).find(shows));
     let seed = caught.unwrap_or_else(|| panic!("no seed caught {canary:?}"));
     assert_eq!(run_seed(seed, mix), Ok(()), "without the bug");
 }

@@ -12,7 +12,7 @@ use rand::{Rng, SeedableRng};
 
 use super::fixture::{DISK_BYTES, Fixture, MINUTE};
 use super::id;
-use crate::canary::{Canary, plant};
+use crate::canary::Canary;
 use crate::copies::copying;
 use crate::urgency::Urgency;
 use crate::{Move, Round, TopicPartition, copies_under_way};
@@ -48,10 +48,7 @@ fn the_canaries_are_caught() {
         (Canary::MovesUnderWayNotCounted, "a second round moves"),
         (Canary::PinIgnored, "is pinned"),
     ] {
-        plant(Some(canary));
-        let is_caught = (0..60).any(|seed| run(seed).is_err_and(|it| it.contains(words)));
-        plant(None);
-        assert!(is_caught, "{canary:?}");
+        canary.assert_is_caught(60, run, |it| it.contains(words));
     }
 }
 

@@ -9,7 +9,7 @@ use corelog_runtime::sim::{Fault, Operation};
 use corelog_runtime::{SimulatedDisk, Simulator, now, sleep};
 
 use super::shared_disk::{append, configs};
-use crate::canary::{Canary, plant};
+use crate::canary::Canary;
 use crate::journal::format::GROUP_HEADER_BYTES;
 use crate::journal::ring_scan::copies_in;
 use crate::testing::rig::{Rig, batch, known, partition, small_options, start, storage};
@@ -136,9 +136,8 @@ fn a_roll_that_is_only_in_the_ring_survives_the_process() {
 
 #[test]
 fn a_ring_that_is_reused_too_early_is_caught() {
-    plant(Some(Canary::RingFreedEarly));
-    let is_caught = (0..16).any(|seed| log_end_after_stall(seed) < 31);
-    plant(None);
+    let is_caught =
+        Canary::RingFreedEarly.planted(|| (0..16).any(|seed| log_end_after_stall(seed) < 31));
     assert!(is_caught);
 }
 
@@ -293,9 +292,7 @@ fn a_truncated_record_does_not_come_back_from_the_ring() {
     };
     assert_eq!(log_end(&mut truncated()), 1);
     let mut simulator = truncated();
-    plant(Some(Canary::StaleCopyReplayed));
-    let with_canary = log_end(&mut simulator);
-    plant(None);
+    let with_canary = Canary::StaleCopyReplayed.planted(|| log_end(&mut simulator));
     assert_eq!(with_canary, 3);
 }
 

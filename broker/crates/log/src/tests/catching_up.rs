@@ -12,7 +12,7 @@ use futures_util::future::{Either, select};
 
 use super::shared_disk::{Broker, append, configs, options};
 use crate::DiskOptions;
-use crate::canary::{Canary, plant};
+use crate::canary::Canary;
 use crate::testing::rig::{batch, storage};
 
 /// The scheduler is told of this bandwidth. The disk itself has no limit, so only pacing shows.
@@ -82,8 +82,6 @@ fn a_copy_ends_although_its_partition_grows_faster_than_its_share() {
 
 #[test]
 fn a_copy_without_a_floor_is_caught() {
-    plant(Some(Canary::NoCatchUpFloor));
-    let has_ended = outruns_a_fast_partition();
-    plant(None);
+    let has_ended = Canary::NoCatchUpFloor.planted(outruns_a_fast_partition);
     assert!(!has_ended);
 }

@@ -17,7 +17,7 @@ use corelog_runtime::{BLOCK, Simulator, Task, sleep, spawn};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::canary::{Canary, is_planted, plant};
+use crate::canary::{Canary, is_planted};
 use crate::testing::model::{Fault, Model};
 use crate::testing::rig::{EPOCH, Rig, batch, small_options, start, start_any, storage, synced};
 use crate::testing::workload::{
@@ -38,13 +38,8 @@ fn a_clean_stop_loses_nothing_whatever_space_the_disk_has() {
 
 #[test]
 fn a_checkpoint_behind_the_last_one_is_caught() {
-    let is_lost = |fault| matches!(fault, Fault::Lost(_) | Fault::Suspect(_));
-    let shows = |seed: &u64| run_seed(*seed).is_err_and(is_lost);
-    plant(Some(Canary::CheckpointAfterFinal));
-    let caught = (0..10 * SEEDS).find(shows);
-    plant(None);
-    let seed = caught.expect("a seed that catches it");
-    assert_eq!(run_seed(seed), Ok(()), "without the bug");
+    let is_lost = |fault: &Fault| matches!(fault, Fault::Lost(_) | Fault::Suspect(_));
+    Canary::CheckpointAfterFinal.assert_is_caught(10 * SEEDS, run_seed, is_lost);
 }
 
 /// The next segment's file is created but cannot be allocated, and the previous segment grows past

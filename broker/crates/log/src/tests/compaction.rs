@@ -18,7 +18,7 @@ use futures_util::future::select;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::canary::{Canary, plant};
+use crate::canary::Canary;
 use crate::testing::rig::{EPOCH, Rig, small_options, start_any, storage, synced};
 use crate::testing::workload::Stop;
 use crate::{CompactionConfig, CompactionOptions, LogConfig, LogOptions, PartitionLog};
@@ -458,12 +458,7 @@ fn a_log_marked_as_compacted_before_it_is_is_caught() {
 
 /// Some seed shows the fault with the planted bug and none without it.
 fn assert_is_caught(canary: Canary, is_its_fault: impl Fn(&Fault) -> bool) {
-    plant(Some(canary));
-    let shows = |seed: &u64| run_seed(*seed, Stop::PowerCut).is_err_and(|it| is_its_fault(&it));
-    let caught = (0..SEEDS).find(shows);
-    plant(None);
-    let seed = caught.unwrap_or_else(|| panic!("no seed shows {canary:?}"));
-    assert!(run_seed(seed, Stop::PowerCut).is_ok(), "without the bug");
+    canary.assert_is_caught(SEEDS, |seed| run_seed(seed, Stop::PowerCut), is_its_fault);
 }
 
 mod edges;

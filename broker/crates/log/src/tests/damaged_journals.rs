@@ -20,7 +20,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::ShardFile;
-use crate::canary::{Canary, plant};
+use crate::canary::Canary;
 use crate::checkpoint::format::{Checkpoint, start_checkpoint_path};
 use crate::journal::format::{GROUP_HEADER_BYTES, GroupHeader};
 use crate::testing::model::Fault;
@@ -74,11 +74,7 @@ fn a_start_that_forgets_suspects_is_caught() {
 }
 
 fn assert_is_caught(canary: Canary) {
-    plant(Some(canary));
-    let caught = (0..SEEDS).find(|&seed| matches!(run_seed(seed), Err(Fault::Lost(_))));
-    plant(None);
-    let seed = caught.unwrap_or_else(|| panic!("no seed lost a record to {canary:?}"));
-    run_seed(seed).unwrap_or_else(|fault| panic!("without the bug: {fault}"));
+    canary.assert_is_caught(SEEDS, run_seed, |fault| matches!(fault, Fault::Lost(_)));
 }
 
 /// The partitions' outcomes for one seed.

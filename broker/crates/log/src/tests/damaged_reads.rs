@@ -6,7 +6,7 @@ use corelog_protocol::{Offset, Timestamp};
 use corelog_runtime::sim::SimulatedDisk;
 use corelog_runtime::{BufferPool, Simulator};
 
-use crate::canary::{Canary, plant};
+use crate::canary::Canary;
 use crate::testing::rig::{EPOCH, batch, small_options, start, start_with_pool, storage, synced};
 use crate::{LogConfig, PartitionLog, ReadError};
 
@@ -96,9 +96,7 @@ fn no_flipped_bit_of_a_batch_leaves_the_log() {
 
 #[test]
 fn reads_that_are_not_checked_are_caught() {
-    plant(Some(Canary::ReadsNotChecked));
-    let caught = std::panic::catch_unwind(bits_that_pass);
-    plant(None);
+    let caught = Canary::ReadsNotChecked.planted(|| std::panic::catch_unwind(bits_that_pass));
     assert!(!matches!(caught, Ok(0)));
 }
 

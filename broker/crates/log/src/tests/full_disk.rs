@@ -13,7 +13,7 @@ use corelog_runtime::{BufferPool, Simulator, Storage, now, sleep};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::canary::{Canary, plant};
+use crate::canary::Canary;
 use crate::testing::model::{Fault, Model};
 use crate::testing::rig::{
     EPOCH, MEMORY, Rig, batch, keyed_batch, known, partition, small_options, start,
@@ -134,11 +134,7 @@ fn deleting_on_a_full_disk_frees_space() {
 
 #[test]
 fn a_log_that_holds_nothing_back_is_caught() {
-    plant(Some(Canary::NoDiskReserve));
-    let caught = (0..SEEDS).find(|seed| delete_on_a_full_disk(*seed).is_err());
-    plant(None);
-    let seed = caught.expect("some seed catches it");
-    assert_eq!(delete_on_a_full_disk(seed), Ok(()), "without the bug");
+    Canary::NoDiskReserve.assert_is_caught(SEEDS, delete_on_a_full_disk, |_| true);
 }
 
 fn delete_on_a_full_disk(seed: u64) -> Result<(), String> {

@@ -15,7 +15,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::shared_disk::{CLOUD_VOLUME, NVME_DRIVE, SPINNING_DISK};
-use crate::canary::{Canary, plant};
+use crate::canary::Canary;
 use crate::testing::model::Model;
 use crate::testing::rig::{Rig, small_options, start_with_pool, storage};
 use crate::testing::workload::{acknowledge, check_all, pick, rearrange, try_append_one};
@@ -40,11 +40,8 @@ fn a_journal_or_ring_that_is_reused_too_early_is_caught() {
         (Canary::RecycleBeforeSegmentSync, Sync),
         (Canary::RingFreedEarly, Written),
     ] {
-        let run = |seed| run(seed, level, &mut Stops::default());
-        plant(Some(canary));
-        let caught = (0..500).find(|seed| catch_unwind(|| run(*seed)).is_err());
-        plant(None);
-        run(caught.unwrap_or_else(|| panic!("no seed caught {canary:?}")));
+        let run = |seed| catch_unwind(|| run(seed, level, &mut Stops::default()));
+        canary.assert_is_caught(500, run, |_| true);
     }
 }
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use corelog_protocol::Offset;
 use corelog_runtime::{Progress, Simulator};
 
-use crate::canary::{Canary, plant};
+use crate::canary::Canary;
 use crate::checkpoint::format::{Checkpoint, start_checkpoint_path};
 use crate::inspect::SegmentManifest;
 use crate::segments::log_file_name;
@@ -115,9 +115,7 @@ fn a_missing_segment_makes_every_start_suspect_the_partition_with_a_manifest_or_
 fn a_start_that_does_not_check_the_manifest_is_caught() {
     let mut simulator = stopped();
     remove(&mut simulator, &segment(5));
-    plant(Some(Canary::ManifestNotChecked));
-    let found = suspicion(&mut simulator);
-    plant(None);
+    let found = Canary::ManifestNotChecked.planted(|| suspicion(&mut simulator));
     assert_eq!(found, None);
 }
 

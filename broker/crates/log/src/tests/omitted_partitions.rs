@@ -12,7 +12,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::closing_on_full_disks::Load;
-use crate::canary::{Canary, plant};
+use crate::canary::Canary;
 use crate::checkpoint::format::Checkpoint;
 use crate::testing::model::Fault;
 use crate::testing::rig::{EPOCH, batch, known, small_options, start, start_any, storage};
@@ -40,9 +40,7 @@ fn a_start_that_believes_every_checkpoint_is_caught() {
             Ok(Err(Fault::Lost(_)))
         )
     };
-    plant(Some(Canary::OmittedIgnored));
-    let caught = (0..SEEDS).find(shows);
-    plant(None);
+    let caught = Canary::OmittedIgnored.planted(|| (0..SEEDS).find(shows));
     let seed = caught.expect("a seed that catches it");
     assert!(run_seed(seed).is_ok(), "without the bug");
 }

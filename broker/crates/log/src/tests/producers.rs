@@ -21,7 +21,7 @@ use futures_util::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::canary::{Canary, plant};
+use crate::canary::Canary;
 use crate::testing::rig::{EPOCH, Rig, partition, small_options, start, storage};
 use crate::{LogConfig, LogOptions, PartitionLog, ShardLog};
 
@@ -382,21 +382,12 @@ fn after_a_stop_the_log_remembers_exactly_what_it_holds() {
 
 #[test]
 fn a_checkpoint_that_remembers_more_than_it_covers_is_caught() {
-    assert_is_caught(Canary::ProducersAheadOfCheckpoint);
+    Canary::ProducersAheadOfCheckpoint.assert_is_caught(SEEDS, run_seed, |_| true);
 }
 
 #[test]
 fn a_start_that_forgets_the_batches_behind_the_checkpoint_is_caught() {
-    assert_is_caught(Canary::ProducersNotReplayed);
-}
-
-/// Some seed shows the fault with the planted bug, and not without it.
-fn assert_is_caught(canary: Canary) {
-    plant(Some(canary));
-    let caught = (0..SEEDS).find(|seed| run_seed(*seed).is_err());
-    plant(None);
-    let seed = caught.unwrap_or_else(|| panic!("no seed caught {canary:?}"));
-    assert_eq!(run_seed(seed), Ok(()), "without the bug");
+    Canary::ProducersNotReplayed.assert_is_caught(SEEDS, run_seed, |_| true);
 }
 
 /// A batch of this producer, one record long.

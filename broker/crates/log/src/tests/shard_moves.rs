@@ -16,7 +16,7 @@ use corelog_runtime::{BufferPool, Simulator, Storage, sleep, spawn};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::canary::{Canary, plant};
+use crate::canary::Canary;
 use crate::testing::model::Model;
 use crate::testing::rig::{known, partition, small_options, storage};
 use crate::testing::workload::{acknowledge, pick, rearrange, try_append_one};
@@ -38,11 +38,8 @@ fn no_crash_in_a_move_takes_an_acknowledged_record() {
 
 #[test]
 fn a_move_that_skips_the_new_checkpoint_is_caught() {
-    let run = |seed| run(seed, &mut BTreeMap::new());
-    plant(Some(Canary::MovedLogNotListed));
-    let caught = (0..200).find(|seed| catch_unwind(|| run(*seed)).is_err());
-    plant(None);
-    run(caught.expect("no seed caught it"));
+    let run = |seed| catch_unwind(|| run(seed, &mut BTreeMap::new()));
+    Canary::MovedLogNotListed.assert_is_caught(200, run, |_| true);
 }
 
 /// One partition, and the step that it is at.

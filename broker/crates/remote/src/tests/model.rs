@@ -12,7 +12,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::{object, offsets};
-use crate::canary::{Canary, plant};
+use crate::canary::Canary;
 use crate::{ObjectList, ObjectName, RemoteObject};
 
 #[test]
@@ -35,10 +35,7 @@ fn an_overtaken_upload_does_not_pass_for_a_merged_object() {
 #[test]
 #[cfg(debug_assertions)]
 fn the_canary_is_caught() {
-    plant(Some(Canary::LowerEpochWins));
-    let is_caught = (0..20).any(|seed| run(seed).is_err_and(|it| it.contains("is served from")));
-    plant(None);
-    assert!(is_caught);
+    Canary::LowerEpochWins.assert_is_caught(20, run, |it| it.contains("is served from"));
 }
 
 struct Model {

@@ -10,7 +10,7 @@ use futures_util::future::join;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::canary::{self, Canary};
+use super::canary::Canary;
 use super::session::{MAX_INCOMPLETE_BYTES, Outgoing};
 use super::*;
 use crate::testing::{launch_for_test, tls_credentials};
@@ -210,9 +210,7 @@ fn bytes_arrive_whatever_the_sizes_of_writes_packets_and_reads() {
 
 #[test]
 fn a_sender_that_does_not_flush_is_caught() {
-    canary::plant(Some(Canary::SenderDoesNotFlush));
-    let is_caught = !(0..20).all(transfers);
-    canary::plant(None);
+    let is_caught = Canary::SenderDoesNotFlush.planted(|| !(0..20).all(transfers));
     assert!(is_caught);
 }
 

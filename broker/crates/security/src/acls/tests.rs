@@ -11,7 +11,6 @@ use rand::{Rng, SeedableRng};
 use super::*;
 use crate::Operation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
 use crate::ResourceType::{Group, Topic};
-use crate::canary::plant;
 
 /// All names of one to four letters out of two, shortest first, so that prefixes overlap.
 fn names() -> Vec<String> {
@@ -186,12 +185,12 @@ fn the_index_answers_like_kafkas_standard_authorizer() {
 
 #[test]
 fn an_ignored_denial_of_a_prefix_is_caught() {
-    plant(Some(Canary::PrefixedDenyIgnored));
-    let caught = (
-        compare_with_model(0).is_err(),
-        compare_with_kafka().is_err(),
-    );
-    plant(None);
+    let caught = Canary::PrefixedDenyIgnored.planted(|| {
+        (
+            compare_with_model(0).is_err(),
+            compare_with_kafka().is_err(),
+        )
+    });
     assert_eq!(caught, (true, true));
 }
 

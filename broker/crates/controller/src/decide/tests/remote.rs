@@ -298,11 +298,9 @@ fn only_the_leader_of_this_epoch_and_log_changes_a_range() {
 #[test]
 #[cfg(debug_assertions)]
 fn the_canary_of_an_unchecked_epoch_is_caught() {
-    use crate::canary::{Canary, plant};
+    use crate::canary::Canary;
 
-    plant(Some(Canary::RemoteEpochUnchecked));
-    let outcome = deposed_leader_proposes();
-    plant(None);
+    let outcome = Canary::RemoteEpochUnchecked.planted(deposed_leader_proposes);
     assert_eq!(outcome, Ok((0, 9)));
 }
 

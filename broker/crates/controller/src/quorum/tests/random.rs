@@ -11,7 +11,7 @@ use corelog_runtime::testing::seeds;
 use super::super::members;
 use super::cluster::Cluster;
 use super::remove_member;
-use crate::canary::{self, Canary};
+use crate::canary::Canary;
 use crate::store::{RaftNodeId, Vote};
 
 const STEPS: usize = 150;
@@ -198,9 +198,7 @@ fn one_seed_gives_one_trace() {
 }
 
 fn first_loss(planted: Canary, run: impl Fn(u64) -> Option<String>) -> String {
-    canary::plant(Some(planted));
-    let loss = (0..40).find_map(run);
-    canary::plant(None);
+    let loss = planted.planted(|| (0..40).find_map(run));
     loss.expect("the planted bug is found")
 }
 

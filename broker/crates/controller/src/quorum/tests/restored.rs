@@ -7,7 +7,7 @@ use corelog_runtime::sleep;
 use corelog_runtime::testing::seeds;
 
 use super::cluster::{Cluster, RESTART_TIMEOUT};
-use crate::canary::{self, Canary};
+use crate::canary::Canary;
 
 /// Long enough for elections, but shorter than the restart timeout.
 const A_WHILE: Duration = Duration::from_millis(2_500);
@@ -37,9 +37,7 @@ fn holds_unless_the_disk_is_trusted(is_sound: impl Fn(u64) -> bool) {
     for seed in seeds(2) {
         assert!(is_sound(seed), "seed {seed}");
     }
-    canary::plant(Some(Canary::RestartedVoterTrusted));
-    let is_caught = (0..10).any(|seed| !is_sound(seed));
-    canary::plant(None);
+    let is_caught = Canary::RestartedVoterTrusted.planted(|| (0..10).any(|seed| !is_sound(seed)));
     assert!(is_caught);
 }
 

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 
 use super::*;
-use crate::canary::{Canary, plant};
+use crate::canary::Canary;
 
 /// The state that a node has acknowledged.
 #[derive(Clone, PartialEq, Debug)]
@@ -113,9 +113,7 @@ fn votes_entries_and_commits_survive_power_cuts_and_deaths() {
 #[test]
 fn a_vote_or_an_entry_that_is_not_fsynced_is_found() {
     for canary in [Canary::VoteNotFlushed, Canary::EntryNotFlushed] {
-        plant(Some(canary));
-        let is_found = !(0..40).all(keeps_acknowledged_writes);
-        plant(None);
+        let is_found = canary.planted(|| !(0..40).all(keeps_acknowledged_writes));
         assert!(is_found, "{canary:?}");
     }
 }

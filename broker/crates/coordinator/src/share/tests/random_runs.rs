@@ -13,7 +13,7 @@ use rand::{Rng, SeedableRng};
 
 use super::model::{Entry, Model};
 use super::{LIMITS, offsets, stored};
-use crate::share::canary::{Canary, plant};
+use crate::share::canary::Canary;
 use crate::share::stored::free_bytes;
 use crate::share::*;
 
@@ -32,10 +32,7 @@ fn a_share_partition_equals_its_model_whenever_it_is_reloaded() {
 #[test]
 fn a_lost_count_and_a_passed_lock_are_caught() {
     for canary in [Canary::CountLostAtLoad, Canary::StartPassesLockedRecord] {
-        plant(Some(canary));
-        let is_caught = (0..20).any(|seed| run_seed(seed).is_err());
-        plant(None);
-        assert!(is_caught, "{canary:?}");
+        canary.assert_is_caught(20, run_seed, |_| true);
     }
 }
 

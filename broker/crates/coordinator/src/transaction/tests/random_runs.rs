@@ -22,7 +22,7 @@ use rand::{Rng, SeedableRng};
 
 use super::fixture::{CommandResult, Fixture, Ticket};
 use super::producer::{NextRequest, Producer, TIMEOUT_MS};
-use crate::transaction::canary::{Canary, plant};
+use crate::transaction::canary::Canary;
 use crate::transaction::purgatory::MAX_DELAY;
 use crate::transaction::{Command, ListFilter, Response, TransactionConfig};
 
@@ -358,9 +358,6 @@ fn the_same_holds_where_the_epochs_end() {
 #[test]
 fn planted_bugs_are_caught() {
     for canary in [Canary::StaleEndTxnAccepted, Canary::EpochNotRaised] {
-        plant(Some(canary));
-        let caught = (0..200).find(|&seed| catch_unwind(|| run(seed, 0)).is_err());
-        plant(None);
-        assert!(caught.is_some(), "{canary:?} is not caught");
+        canary.assert_is_caught(200, |seed| catch_unwind(|| run(seed, 0)), |_| true);
     }
 }

@@ -95,16 +95,16 @@ fn a_default_for_client_ids_gives_each_its_own_quota() {
 #[test]
 #[cfg(debug_assertions)]
 fn unshared_buckets_are_caught() {
-    use corelog_security::canary::{Canary, plant};
+    use corelog_security::canary::Canary;
 
-    plant(Some(Canary::QuotaForEachShard));
-    let rate = rate(
-        per_user(),
-        QuotaKey::ProducerByteRate,
-        &[Via::Kafka, Via::Native],
-        false,
-    );
-    plant(None);
+    let rate = Canary::QuotaForEachShard.planted(|| {
+        rate(
+            per_user(),
+            QuotaKey::ProducerByteRate,
+            &[Via::Kafka, Via::Native],
+            false,
+        )
+    });
     assert!(rate > 1.9, "{rate}");
 }
 

@@ -52,12 +52,10 @@ fn a_waiting_reader_gets_no_record_after_losing_its_right() {
 #[test]
 #[cfg(debug_assertions)]
 fn stale_grants_and_unchecked_sessions_are_caught() {
-    use corelog_security::canary::{Canary, plant};
+    use corelog_security::canary::Canary;
 
     for canary in [Canary::GrantsKeptAfterChange, Canary::FetchSessionUnchecked] {
-        plant(Some(canary));
-        let read = read_across_withdrawal(Via::Kafka);
-        plant(None);
+        let read = canary.planted(|| read_across_withdrawal(Via::Kafka));
         assert_eq!(read, (ErrorCode::None, true), "{canary:?}");
     }
 }

@@ -398,12 +398,9 @@ fn no_crash_during_a_compaction_shows_an_aborted_record_or_hides_a_committed_one
 
 #[test]
 fn a_marker_that_goes_before_its_records_is_caught() {
-    plant(Some(Canary::MarkerCompactedBeforeItsRecords));
-    let shows = |seed: &u64| matches!(run_transactions(*seed, Stop::PowerCut), Err(Fault::Lost(_)));
-    let caught = (0..SEEDS).find(shows);
-    plant(None);
-    let seed = caught.expect("some seed shows it");
-    assert_eq!(run_transactions(seed, Stop::PowerCut), Ok(()));
+    let run = |seed| run_transactions(seed, Stop::PowerCut);
+    let is_lost = |fault: &Fault| matches!(fault, Fault::Lost(_));
+    Canary::MarkerCompactedBeforeItsRecords.assert_is_caught(SEEDS, run, is_lost);
 }
 
 mod scenarios;

@@ -159,9 +159,7 @@ fn no_power_cut_hides_that_a_tombstone_was_dropped() {
 
 #[test]
 fn a_tombstone_that_goes_before_a_checkpoint_says_so_is_caught() {
-    plant(Some(Canary::TombstoneDroppedUnannounced));
-    let step = step_that_hides_a_tombstone();
-    plant(None);
+    let step = Canary::TombstoneDroppedUnannounced.planted(step_that_hides_a_tombstone);
     assert!(step.is_some());
 }
 

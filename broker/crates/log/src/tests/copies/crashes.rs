@@ -137,12 +137,7 @@ fn a_high_watermark_that_outlives_a_truncation_is_caught() {
 }
 
 fn assert_is_caught(canary: Canary, message: &str) {
-    plant(Some(canary));
-    let shows = |seed: &u64| run_seed(*seed).is_err_and(|fault| fault.starts_with(message));
-    let caught = (0..SEEDS).find(shows);
-    plant(None);
-    let seed = caught.unwrap_or_else(|| panic!("no seed shows {canary:?}"));
-    assert_eq!(run_seed(seed), Ok(()), "without the bug");
+    canary.assert_is_caught(SEEDS, run_seed, |fault| fault.starts_with(message));
 }
 
 /// Cuts the power at every step of `last`, in a log of three segments that starts within a batch,

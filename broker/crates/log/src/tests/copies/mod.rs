@@ -17,7 +17,7 @@ use corelog_protocol::{
 };
 use corelog_runtime::{Simulator, Storage, sleep};
 
-use crate::canary::{Canary, plant};
+use crate::canary::Canary;
 use crate::testing::rig::{Rig, batch, small_options, start, storage, synced};
 use crate::{AppendError, LogConfig, PartitionLog};
 
@@ -228,9 +228,7 @@ fn epochs_of_a_changing_role() -> Vec<Vec<(i32, i64)>> {
 fn an_epoch_begins_at_the_take_over_and_gives_way_while_it_has_no_record() {
     let expected = [(3, 3), (3, 3), (5, 3), (4, 3), (4, 3)].map(|last| vec![(1, 0), last]);
     assert_eq!(epochs_of_a_changing_role(), expected);
-    plant(Some(Canary::EpochNotNoted));
-    let with_the_bug = epochs_of_a_changing_role();
-    plant(None);
+    let with_the_bug = Canary::EpochNotNoted.planted(epochs_of_a_changing_role);
     assert_ne!(with_the_bug, expected);
 }
 

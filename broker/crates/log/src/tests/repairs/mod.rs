@@ -25,7 +25,7 @@ use corelog_protocol::{
 use corelog_runtime::sim::{Fault, Operation};
 use corelog_runtime::{SimulatedDisk, Simulator};
 
-use crate::canary::{Canary, plant};
+use crate::canary::Canary;
 use crate::segments::log_file_name;
 use crate::testing::rig::{EPOCH, Rig, small_options, start_replicated, storage};
 use crate::{LogConfig, PartitionLog, RepairError, Scrub};
@@ -301,9 +301,7 @@ fn batches_that_do_not_fit_are_not_taken() {
 
 #[test]
 fn a_patch_that_is_not_checked_is_caught() {
-    plant(Some(Canary::PatchNotChecked));
-    let is_kept = keeps_its_bytes_beside_other_records();
-    plant(None);
+    let is_kept = Canary::PatchNotChecked.planted(keeps_its_bytes_beside_other_records);
     assert!(!is_kept);
 }
 

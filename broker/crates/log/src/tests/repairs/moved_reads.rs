@@ -62,9 +62,7 @@ fn no_consumer_gets_or_skips_a_batch_that_has_moved() {
 
 #[test]
 fn reads_that_ignore_the_checksums_are_caught() {
-    plant(Some(Canary::ReadsNotChecked));
-    let misled = misled_consumers(false);
-    plant(None);
+    let misled = Canary::ReadsNotChecked.planted(|| misled_consumers(false));
     assert!(misled > 0);
 }
 

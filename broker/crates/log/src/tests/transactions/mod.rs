@@ -25,7 +25,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-use crate::canary::{Canary, plant};
+use crate::canary::Canary;
 use crate::testing::rig::{EPOCH, Rig, small_options, start, storage};
 use crate::transactions::EXTENSION;
 use crate::{CompactionConfig, LogConfig, PartitionLog, ShardLog};
@@ -312,11 +312,7 @@ fn a_compacted_segment_with_an_old_txn_index_is_caught() {
 
 /// Some seed shows this fault with the planted bug, and none without it.
 fn assert_is_caught(canary: Canary, fault: &str) {
-    plant(Some(canary));
-    let caught = (0..SEEDS).find(|seed| run_seed(*seed).is_err_and(|it| it.contains(fault)));
-    plant(None);
-    let seed = caught.unwrap_or_else(|| panic!("no seed caught {canary:?}"));
-    assert_eq!(run_seed(seed), Ok(()), "without the bug");
+    canary.assert_is_caught(SEEDS, run_seed, |it| it.contains(fault));
 }
 
 /// Appends batches of these producers, all of epoch 0.

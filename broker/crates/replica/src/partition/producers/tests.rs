@@ -16,7 +16,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::{Duplicates, check_sequences};
-use crate::partition::canary::{Canary, plant};
+use crate::partition::canary::Canary;
 
 /// Total random steps, unless overridden by `CORELOG_TEST_STEPS`.
 const STEPS: u64 = 18_000;
@@ -310,26 +310,17 @@ fn every_batch_stands_in_the_log_once_and_in_order_however_often_it_is_sent() {
 
 #[test]
 fn a_leader_that_accepts_a_gap_is_caught() {
-    assert_is_caught(Canary::SequenceGapAccepted, |f| matches!(f, Fault::Gap(_)));
+    Canary::SequenceGapAccepted.assert_is_caught(100, run_seed, |f| matches!(f, Fault::Gap(_)));
 }
 
 #[test]
 fn a_leader_that_forgets_the_fence_is_caught() {
-    assert_is_caught(Canary::FenceForgotten, |f| matches!(f, Fault::NotFenced(_)));
+    Canary::FenceForgotten.assert_is_caught(100, run_seed, |f| matches!(f, Fault::NotFenced(_)));
 }
 
 #[test]
 fn a_leader_that_appends_a_retry_is_caught() {
-    assert_is_caught(Canary::DuplicateAppended, |f| matches!(f, Fault::Twice(_)));
-}
-
-/// Asserts that some seed fails with the canary planted, and passes without it.
-fn assert_is_caught(canary: Canary, is_caught: impl Fn(&Fault) -> bool) {
-    plant(Some(canary));
-    let caught = (0..100).find(|seed| run_seed(*seed).is_err_and(|fault| is_caught(&fault)));
-    plant(None);
-    let seed = caught.unwrap_or_else(|| panic!("no seed caught {canary:?}"));
-    assert_eq!(run_seed(seed), Ok(()), "without the bug");
+    Canary::DuplicateAppended.assert_is_caught(100, run_seed, |f| matches!(f, Fault::Twice(_)));
 }
 
 #[test]

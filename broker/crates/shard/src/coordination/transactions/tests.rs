@@ -17,9 +17,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_config::BrokerConfig;
-use corelog_coordinator::transaction::canary::{Canary, plant};
+use corelog_coordinator::transaction::canary::Canary;
 use corelog_coordinator::transaction::{Command, Response, TransactionConfig, TransactionSummary};
-use corelog_log::{JournalOptions, KnownTopics, LogOptions, ShardLog, recover};
+use corelog_log::{KnownTopics, ShardLog, recover};
 use corelog_metadata::command::ProducerIdBlock;
 use corelog_metadata::{BrokerDefaults, MetadataImage, MetadataRecord, TRANSACTIONS_TOPIC};
 use corelog_protocol::TransactionOutcome::{self, Abort, Commit};
@@ -31,7 +31,7 @@ use corelog_protocol::{
 use corelog_runtime::sim::{Fault, Operation};
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{
-    BufferPool, Mesh, Progress, SimulatedDisk, Simulator, Storage, now, sleep, unix_millis,
+    BufferPool, Progress, SimulatedDisk, Simulator, Storage, now, sleep, unix_millis,
 };
 use corelog_types::{
     ApiError, ProducerIdAndEpoch, TopicPartition, TransactionVersion, TransactionalId,
@@ -43,8 +43,9 @@ use rand::{Rng, SeedableRng};
 
 use crate::coordination::coordinator_log::{Entry, append_of, replay};
 use crate::testing::one_topic::{BROKER, INCARNATION, OneTopic};
+use crate::testing::parts::{log_options, only_shard};
 use crate::threads::serve::local_partition;
-use crate::{OffsetsTopicOptions, Router, Shard, ShardParts};
+use crate::{Router, Shard, ShardParts};
 
 const STATE: OneTopic = OneTopic {
     id: TopicId::from_bytes([7; 16]),
@@ -120,34 +121,18 @@ impl Broker {
         }
         let recovered = recover(&storage, &known).await.unwrap();
         let pool = BufferPool::new(4 << 20);
-        let options = LogOptions {
-            journal: JournalOptions {
-                file_bytes: 1 << 20,
-                files: 2,
-                checkpoint_bytes: 256 << 10,
-                ..JournalOptions::default()
-            },
-            write_out_bytes: 64 << 10,
-            ..LogOptions::default()
-        };
         let id = ShardId::new(0);
-        let log = ShardLog::start_alone(storage, pool.clone(), options, id, recovered.generation);
-        let shard = Shard::new(ShardParts {
+        let log = ShardLog::start_alone(
+            storage,
+            pool.clone(),
+            log_options(),
             id,
-            shards: 1,
+            recovered.generation,
+        );
+        let shard = Shard::new(ShardParts {
             broker_id,
-            incarnation: INCARNATION,
-            mesh: Mesh::new(1, 16).pop().unwrap(),
-            log: log.await.unwrap(),
-            pool,
-            data_dir: "simulated".into(),
-            metrics: Rc::default(),
-            defaults: BrokerDefaults::default(),
-            mailbox_capacity: 64,
-            mesh_messages: 16,
-            coordinators: Default::default(),
-            offsets_topic: OffsetsTopicOptions::from(&BrokerConfig::default()),
             transactions,
+            ..only_shard(log.await.unwrap(), pool)
         });
         shard
             .0
@@ -584,10 +569,8 @@ fn a_clients_topic_of_the_same_name_is_left_to_the_client() {
 
 #[test]
 fn markers_that_leave_before_their_decision_is_durable_are_caught() {
-    plant(Some(Canary::MarkersBeforePrepareIsDurable));
-    let caught = (0..200).find(|&seed| catch_unwind(|| run_through_power_cuts(seed)).is_err());
-    plant(None);
-    assert!(caught.is_some());
+    let run = |seed| catch_unwind(|| run_through_power_cuts(seed));
+    Canary::MarkersBeforePrepareIsDurable.assert_is_caught(200, run, |_| true);
 }
 
 #[test]

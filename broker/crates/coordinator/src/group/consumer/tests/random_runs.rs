@@ -5,7 +5,7 @@
 use corelog_runtime::testing::seeds_for_steps;
 
 use super::simulation::{Fault, Simulation};
-use crate::group::consumer::canary::{Canary, plant};
+use crate::group::consumer::canary::Canary;
 
 /// The total number of random steps. `CORELOG_TEST_STEPS` overrides it.
 const STEPS: u64 = 60_000;
@@ -22,33 +22,22 @@ fn no_partition_has_two_owners_and_every_group_left_alone_settles() {
 
 #[test]
 fn a_coordinator_that_gives_away_what_is_still_held_is_caught() {
-    assert_is_caught(Canary::TwoOwners, |f| matches!(f, Fault::TwoOwners(_)));
+    Canary::TwoOwners.assert_is_caught(100, run_seed, |f| matches!(f, Fault::TwoOwners(_)));
 }
 
 #[test]
 fn a_coordinator_that_forgets_what_fenced_members_held_is_caught() {
-    assert_is_caught(Canary::LostPartition, |f| {
-        matches!(f, Fault::LostPartition(_))
-    });
+    Canary::LostPartition.assert_is_caught(100, run_seed, |f| matches!(f, Fault::LostPartition(_)));
 }
 
 #[test]
 fn a_coordinator_that_waits_for_a_revocation_forever_is_caught() {
-    assert_is_caught(Canary::StuckRebalance, |f| matches!(f, Fault::Unsettled(_)));
+    Canary::StuckRebalance.assert_is_caught(100, run_seed, |f| matches!(f, Fault::Unsettled(_)));
 }
 
 #[test]
 fn a_coordinator_that_lets_old_epochs_in_is_caught() {
-    assert_is_caught(Canary::ForgottenFence, |f| matches!(f, Fault::NotFenced(_)));
-}
-
-/// Some seed shows the fault with the planted bug, and not without it.
-fn assert_is_caught(canary: Canary, is_caught: impl Fn(&Fault) -> bool) {
-    plant(Some(canary));
-    let caught = (0..100).find(|seed| run_seed(*seed).is_err_and(|fault| is_caught(&fault)));
-    plant(None);
-    let seed = caught.unwrap_or_else(|| panic!("no seed caught {canary:?}"));
-    assert_eq!(run_seed(seed), Ok(()), "without the bug");
+    Canary::ForgottenFence.assert_is_caught(100, run_seed, |f| matches!(f, Fault::NotFenced(_)));
 }
 
 fn run_seed(seed: u64) -> Result<(), Fault> {

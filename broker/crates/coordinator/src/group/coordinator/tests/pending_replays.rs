@@ -9,7 +9,7 @@ use rand::{Rng, SeedableRng};
 
 use super::fixture::{Entry, Fixture, commit, partition};
 use super::pending::{Seen, producer};
-use crate::group::coordinator::canary::{Canary, plant};
+use crate::group::coordinator::canary::Canary;
 use crate::group::coordinator::*;
 
 /// The total number of random steps. `CORELOG_TEST_STEPS` overrides it.
@@ -148,8 +148,5 @@ fn what_is_fetched_is_the_last_record_that_counts() {
 
 #[test]
 fn a_coordinator_that_shows_pending_offsets_is_caught() {
-    plant(Some(Canary::PendingOffsetsShown));
-    let is_caught = (0..10).any(|seed| run(seed).is_err());
-    plant(None);
-    assert!(is_caught);
+    Canary::PendingOffsetsShown.assert_is_caught(10, run, |_| true);
 }

@@ -243,9 +243,8 @@ fn delay_a_marker() {
 #[test]
 fn a_marker_that_comes_late_does_not_end_the_next_transaction() {
     delay_a_marker();
-    plant(Some(Canary::LateMarkerTaken));
-    let caught = catch_unwind(delay_a_marker).expect_err("the marker does come late");
-    plant(None);
+    let caught = Canary::LateMarkerTaken
+        .planted(|| catch_unwind(delay_a_marker).expect_err("the marker does come late"));
     assert!(caught.downcast_ref::<String>().unwrap().contains("torn"));
 }
 

@@ -22,7 +22,7 @@ use corelog_runtime::testing::seeds_for_steps;
 use invariants::Fault;
 use world::World;
 
-use crate::group::classic::canary::{Canary, plant};
+use crate::group::classic::canary::Canary;
 
 /// The total number of random steps. `CORELOG_TEST_STEPS` overrides it.
 const STEPS: u64 = 40_000;
@@ -46,44 +46,33 @@ fn groups_survive_what_their_members_do() {
 
 #[test]
 fn a_second_leader_is_caught() {
-    assert_is_caught(Canary::AnyLeaderAssigns, |fault| {
-        matches!(fault, Fault::TwoOwners(_))
-    });
+    Canary::AnyLeaderAssigns
+        .assert_is_caught(100, run_seed, |fault| matches!(fault, Fault::TwoOwners(_)));
 }
 
 #[test]
 fn an_overlooked_departure_is_caught() {
-    assert_is_caught(Canary::DepartureUnnoticed, |fault| {
+    Canary::DepartureUnnoticed.assert_is_caught(100, run_seed, |fault| {
         matches!(fault, Fault::LostPartition(_))
     });
 }
 
 #[test]
 fn a_rebalance_without_end_is_caught() {
-    assert_is_caught(Canary::JoinDeadlineForgotten, |fault| {
+    Canary::JoinDeadlineForgotten.assert_is_caught(100, run_seed, |fault| {
         matches!(fault, Fault::StuckRebalance(_) | Fault::NoResponse(_))
     });
 }
 
 #[test]
 fn a_forgotten_fence_is_caught() {
-    assert_is_caught(Canary::FenceForgotten, |fault| {
-        matches!(fault, Fault::NotFenced(_))
-    });
+    Canary::FenceForgotten
+        .assert_is_caught(100, run_seed, |fault| matches!(fault, Fault::NotFenced(_)));
 }
 
 #[test]
 fn a_reply_sent_twice_is_caught() {
-    assert_is_caught(Canary::RespondedTwice, |fault| {
+    Canary::RespondedTwice.assert_is_caught(100, run_seed, |fault| {
         matches!(fault, Fault::RespondedTwice(_))
     });
-}
-
-/// Some seed shows the fault with the planted bug, and not without it.
-fn assert_is_caught(canary: Canary, is_its_fault: impl Fn(&Fault) -> bool) {
-    plant(Some(canary));
-    let caught = (0..100).find(|seed| run_seed(*seed).is_err_and(|fault| is_its_fault(&fault)));
-    plant(None);
-    let seed = caught.unwrap_or_else(|| panic!("no seed shows {canary:?}"));
-    assert_eq!(run_seed(seed), Ok(()), "without the bug");
 }
