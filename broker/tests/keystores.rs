@@ -5,11 +5,11 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
 
+use corelog_protocol::kafka::KafkaApi;
 use corelog_protocol::kafka::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse, alter_configs, incremental_alter_configs,
 };
-use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 use corelog_protocol::tls::{self, Passwords, Trust};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
@@ -99,8 +99,8 @@ macro_rules! alter_by {
                 }],
                 validate_only: false,
             };
-            let body = KafkaClient::connect(broker.kafka()).ask(KafkaApi::$api, 1, &request);
-            let response = $response::decode(&body, 1).unwrap();
+            let response: $response<'_> =
+                KafkaClient::connect(broker.kafka()).call(KafkaApi::$api, 1, &request);
             match response.responses[0].error_code {
                 0 => Ok(()),
                 _ => Err(response.responses[0].error_message.unwrap().to_owned()),

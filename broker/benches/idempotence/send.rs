@@ -24,7 +24,7 @@ impl Broker {
         let command = Command::new(broker_binary());
         let process = BrokerProcess::spawn_for_bench(command, folder.path(), &[]).serving()?;
         let servers = process.native().to_string();
-        runtime()?.block_on(create_topic(&servers))?;
+        runtime()?.block_on(create_topic(&servers, TOPIC))?;
         Ok(Self {
             servers,
             _process: process,
@@ -33,10 +33,10 @@ impl Broker {
     }
 }
 
-async fn create_topic(servers: &str) -> anyhow::Result<()> {
+pub(crate) async fn create_topic(servers: &str, name: &str) -> anyhow::Result<()> {
     let admin = Admin::new(&ClientConfig::new().set("bootstrap.servers", servers)).await?;
     let topic = NewTopic {
-        name: TOPIC.to_owned(),
+        name: name.to_owned(),
         partitions: Some(1),
         replication_factor: None,
         configs: Vec::new(),
@@ -50,16 +50,25 @@ pub(crate) fn run(servers: &str, load: Load) -> anyhow::Result<()> {
     measured(&runtime, servers, load)
 }
 
-fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
+pub(crate) fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
 }
 
-/// One batch after the other: how many leave in one request would depend on how fast the broker
-/// answers.
 #[inline(never)]
 fn measured(runtime: &tokio::runtime::Runtime, servers: &str, load: Load) -> anyhow::Result<()> {
+    runtime.block_on(produce(servers, TOPIC, load, Timestamp::new(1)))
+}
+
+/// One batch after the other: how many leave in one request would depend on how fast the broker
+/// answers.
+pub(crate) async fn produce(
+    servers: &str,
+    topic: &str,
+    load: Load,
+    time: Timestamp,
+) -> anyhow::Result<()> {
     let config = ClientConfig::new()
         .set("bootstrap.servers", servers)
         .set("enable.idempotence", load.idempotent)
@@ -67,29 +76,27 @@ fn measured(runtime: &tokio::runtime::Runtime, servers: &str, load: Load) -> any
         .set("linger.ms", 60_000)
         .set("batch.size", load.batch_bytes().max(128 << 10))
         .set("delivery.timeout.ms", 120_000);
-    runtime.block_on(async {
-        let producer = Producer::new(&config).await?;
-        let value = load.value();
-        let mut deliveries = Vec::new();
-        for _ in 0..load.batches {
-            for _ in 0..load.records {
-                let record = ProducerRecord::to(TOPIC)
-                    .partition(PartitionIndex::ZERO)
-                    .timestamp(Timestamp::new(1))
-                    .value(&value);
-                deliveries.push(producer.send(record).await?);
-            }
-            producer.flush().await?;
-            for delivery in deliveries.drain(..) {
-                delivery.await?;
-            }
+    let producer = Producer::new(&config).await?;
+    let value = load.value();
+    let mut deliveries = Vec::new();
+    for _ in 0..load.batches {
+        for _ in 0..load.records {
+            let record = ProducerRecord::to(topic)
+                .partition(PartitionIndex::ZERO)
+                .timestamp(time)
+                .value(&value);
+            deliveries.push(producer.send(record).await?);
         }
-        let batches = producer.metrics().batches;
-        anyhow::ensure!(
-            batches == u64::from(load.batches),
-            "{batches} batches were sent and not {}",
-            load.batches
-        );
-        Ok(())
-    })
+        producer.flush().await?;
+        for delivery in deliveries.drain(..) {
+            delivery.await?;
+        }
+    }
+    let batches = producer.metrics().batches;
+    anyhow::ensure!(
+        batches == u64::from(load.batches),
+        "{batches} batches were sent and not {}",
+        load.batches
+    );
+    Ok(())
 }

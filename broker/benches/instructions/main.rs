@@ -12,7 +12,14 @@ mod counting;
 #[allow(dead_code, clippy::unwrap_used, reason = "the tests' client")]
 #[path = "../../tests/kafka/client.rs"]
 mod kafka_client;
-mod native_client;
+#[allow(dead_code, clippy::unwrap_used, reason = "the tests' client")]
+#[allow(clippy::disallowed_methods, reason = "it talks to a real process")]
+#[path = "../../tests/harness"]
+mod native_client {
+    pub(crate) mod connection;
+    mod raw_client;
+    mod records;
+}
 mod poll;
 mod requests;
 #[path = "../idempotence/send.rs"]

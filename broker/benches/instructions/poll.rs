@@ -3,65 +3,22 @@
 
 use std::time::Duration;
 
-use corelog_client::{
-    Admin, ClientConfig, Consumer, NewTopic, PartitionIndex, Producer, ProducerRecord, SeekTo,
-    TopicPartition,
-};
+use corelog_client::{ClientConfig, Consumer, PartitionIndex, SeekTo, Timestamp, TopicPartition};
 
 use crate::counting::Load;
+use crate::send::{create_topic, produce, runtime};
 
 /// How long records may take that are there already.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) fn run(servers: &str, load: Load) -> anyhow::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
+    let runtime = runtime()?;
     // The process's own number keeps the topics of runs apart.
     let topic = format!("polled-{}", std::process::id());
     let config = ClientConfig::new().set("bootstrap.servers", servers);
-    runtime.block_on(fill(&config, &topic, load))?;
+    runtime.block_on(create_topic(servers, &topic))?;
+    runtime.block_on(produce(servers, &topic, load, Timestamp::now()))?;
     measured(&runtime, &config, &topic, load)
-}
-
-/// Writes as many batches of as many records.
-async fn fill(config: &ClientConfig, topic: &str, load: Load) -> anyhow::Result<()> {
-    let admin = Admin::new(config).await?;
-    let new = NewTopic {
-        name: topic.to_owned(),
-        partitions: Some(1),
-        replication_factor: None,
-        configs: Vec::new(),
-    };
-    for created in admin.create_topics(&[new]).await? {
-        created?;
-    }
-    let config = config
-        .clone()
-        // A batch leaves when it is flushed.
-        .set("linger.ms", 60_000)
-        .set("delivery.timeout.ms", 120_000)
-        .set("batch.size", load.batch_bytes().max(128 << 10));
-    let producer = Producer::new(&config).await?;
-    let value = load.value();
-    let mut deliveries = Vec::new();
-    for _ in 0..load.batches {
-        for _ in 0..load.records {
-            let record = ProducerRecord::to(topic).partition(PartitionIndex::ZERO);
-            deliveries.push(producer.send(record.value(&value)).await?);
-        }
-        producer.flush().await?;
-        for delivery in deliveries.drain(..) {
-            delivery.await?;
-        }
-    }
-    let batches = producer.metrics().batches;
-    anyhow::ensure!(
-        batches == u64::from(load.batches),
-        "{batches} batches were sent and not {}",
-        load.batches
-    );
-    Ok(())
 }
 
 /// Reads every record's value.

@@ -3,16 +3,16 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use corelog_protocol::kafka::messages::{FetchRequest, FetchResponse};
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage, Records};
 use corelog_protocol::record::BatchBuilder;
-use corelog_protocol::{Compression, ErrorCode, Timestamp, TopicId};
+use corelog_protocol::{Compression, ErrorCode, Offset, Timestamp, TopicId};
 
 use crate::counted_broker::{self, MEMORY_BYTES, Ports};
 use crate::kafka_client::{KafkaClient, fetch_of};
-use crate::native_client::NativeClient;
+use crate::native_client::connection::{Connection, NewTopicBuilder};
 
 const TOPIC: &str = "orders";
 const FETCH_VERSION: i16 = 12;
@@ -84,19 +84,21 @@ fn run(protocol: Protocol, api: Api, produces: u32) -> Result<[f64; 2]> {
     let batch = batch_of(100);
     counted_broker::count(brokers, |ports| {
         let leader = ports[usize::from(api == Api::Follower)];
-        let mut producer = Client::connect(leader, protocol)?;
-        let topic_id = producer.native.create_topic(TOPIC, brokers)?;
+        let mut producer = Client::connect(leader, protocol);
+        // Each broker leads one partition, and has a replica of each.
+        let topic = NewTopicBuilder::new(TOPIC, brokers).config("durability", "written");
+        let topic_id = producer.native.create_topic(topic);
         let partition = led_partition(&mut producer.native, topic_id, brokers)?;
         let end = fill_tails(&mut producer.native, topic_id, partition)?;
-        let mut consumer = Client::connect(leader, protocol)?;
+        let mut consumer = Client::connect(leader, protocol);
         for offset in end..end + i64::from(produces) {
             if api == Api::WaitingFetch {
-                consumer.send_fetch(topic_id, offset)?;
+                consumer.send_fetch(topic_id, offset);
             }
-            let error = producer.produce(topic_id, partition, &batch)?;
+            let error = producer.produce(topic_id, partition, &batch);
             ensure!(error == ErrorCode::None, "produce {offset}: {error:?}");
             if api == Api::Fetch {
-                consumer.send_fetch(topic_id, offset)?;
+                consumer.send_fetch(topic_id, offset);
             }
             if matches!(api, Api::Fetch | Api::WaitingFetch) {
                 let bytes = consumer.fetched_bytes()?;
@@ -115,10 +117,10 @@ fn batch_of(value_bytes: usize) -> Bytes {
 }
 
 /// Waits until the client's broker takes records for one of the `partitions`.
-fn led_partition(client: &mut NativeClient, topic_id: TopicId, partitions: i32) -> Result<i32> {
+fn led_partition(client: &mut Connection, topic_id: TopicId, partitions: i32) -> Result<i32> {
     for _ in 0..600 {
         for partition in 0..partitions {
-            if client.produce(topic_id, partition, &batch_of(1))?.error == ErrorCode::None {
+            if client.produce(topic_id, partition, &batch_of(1)).error == ErrorCode::None {
                 return Ok(partition);
             }
         }
@@ -128,10 +130,10 @@ fn led_partition(client: &mut NativeClient, topic_id: TopicId, partitions: i32) 
 }
 
 /// Produces as much as the broker has memory, in batches of 1 KiB. Returns the log end offset.
-fn fill_tails(client: &mut NativeClient, topic_id: TopicId, partition: i32) -> Result<i64> {
+fn fill_tails(client: &mut Connection, topic_id: TopicId, partition: i32) -> Result<i64> {
     let (batches, mut end) = (batch_of(1 << 10).repeat(16), 0);
     for _ in 0..MEMORY_BYTES / batches.len() as u64 {
-        let response = client.produce(topic_id, partition, &batches)?;
+        let response = client.produce(topic_id, partition, &batches);
         ensure!(response.error == ErrorCode::None, "{:?}", response.error);
         end = response.last_offset.get() + 1;
     }
@@ -140,44 +142,51 @@ fn fill_tails(client: &mut NativeClient, topic_id: TopicId, partition: i32) -> R
 
 struct Client {
     protocol: Protocol,
-    native: NativeClient,
+    native: Connection,
     kafka: KafkaClient,
     /// The correlation id of the Kafka fetch in flight.
     fetch_id: i32,
 }
 
 impl Client {
-    fn connect(ports: Ports, protocol: Protocol) -> Result<Self> {
-        Ok(Self {
+    fn connect(ports: Ports, protocol: Protocol) -> Self {
+        Self {
             protocol,
-            native: NativeClient::connect(ports.native)?,
+            native: Connection::open(ports.native, None),
             kafka: KafkaClient::connect(ports.kafka),
             fetch_id: 0,
-        })
+        }
     }
 
-    fn produce(&mut self, topic_id: TopicId, partition: i32, batch: &[u8]) -> Result<ErrorCode> {
-        Ok(match self.protocol {
-            Protocol::Native => self.native.produce(topic_id, partition, batch)?.error,
+    fn produce(&mut self, topic_id: TopicId, partition: i32, batch: &[u8]) -> ErrorCode {
+        match self.protocol {
+            Protocol::Native => self.native.produce(topic_id, partition, batch).error,
             Protocol::Kafka => self.kafka.produce(-1, TOPIC, batch).error,
-        })
+        }
     }
 
-    fn send_fetch(&mut self, topic_id: TopicId, offset: i64) -> Result<()> {
+    fn send_fetch(&mut self, topic_id: TopicId, offset: i64) {
         if let Protocol::Native = self.protocol {
-            return self.native.send_fetch(topic_id, offset);
+            let max_wait = Duration::from_secs(30);
+            self.native
+                .send_fetch(topic_id, 0, Offset::new(offset), max_wait);
+            return;
         }
         let request = FetchRequest {
             max_wait_ms: 30_000,
             ..fetch_of(TOPIC, TopicId::ZERO, offset)
         };
         self.fetch_id = self.kafka.send(KafkaApi::Fetch, FETCH_VERSION, &request);
-        Ok(())
     }
 
     fn fetched_bytes(&mut self) -> Result<usize> {
         if let Protocol::Native = self.protocol {
-            return Ok(self.native.receive()?.payload.len());
+            return Ok(self
+                .native
+                .receive()
+                .context("the broker closed the connection")?
+                .payload
+                .len());
         }
         let body = (self.kafka).response_to(self.fetch_id, KafkaApi::Fetch, FETCH_VERSION);
         let response = FetchResponse::decode(&body, FETCH_VERSION)?;

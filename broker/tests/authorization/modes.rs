@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 
 use corelog_protocol::ErrorCode;
+use corelog_protocol::kafka::KafkaApi;
 use corelog_protocol::kafka::messages::create_acls::AclCreation;
 use corelog_protocol::kafka::messages::{CreateAclsRequest, CreateAclsResponse};
-use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 use corelog_protocol::native::{
     AlterAclsRequest, AlterAclsResponse, DescribeAclsRequest, DescribeAclsResponse,
 };
@@ -28,8 +28,8 @@ fn create_acl(broker: &BrokerProcess) -> ErrorCode {
             permission_type: Permission::Deny.id(),
         }],
     };
-    let body = KafkaClient::connect(broker.kafka()).ask(KafkaApi::CreateAcls, 2, &request);
-    let response = CreateAclsResponse::decode(&body, 2).unwrap();
+    let response: CreateAclsResponse<'_> =
+        KafkaClient::connect(broker.kafka()).call(KafkaApi::CreateAcls, 2, &request);
     ErrorCode::from_code(response.results[0].error_code).unwrap()
 }
 

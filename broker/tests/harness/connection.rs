@@ -1,32 +1,28 @@
 //! A minimal blocking native client. It sends to the given shard, even the wrong one, and never
 //! retries or follows redirects.
 
-use std::io::{ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use corelog_harness::BrokerProcess;
 use corelog_protocol::native::{
     ApiKey, CreateTopicsRequest, CreateTopicsResponse, CreatedTopic, DeleteRecordsPartition,
     DeleteRecordsPartitionResponse, DeleteRecordsRequest, DeleteRecordsResponse,
     DeleteTopicsRequest, DeleteTopicsResponse, DeleteUntil, EncodeMessage, ErrorResponse,
     FetchPartition, FetchPartitionResponse, FetchRequest, FetchResponse, Frame, FrameKind,
-    FrameLimits, HelloRequest, HelloResponse, ListOffsetsPartition, ListOffsetsPartitionResponse,
+    HelloRequest, HelloResponse, ListOffsetsPartition, ListOffsetsPartitionResponse,
     ListOffsetsRequest, ListOffsetsResponse, Message, MetadataRequest, MetadataResponse, NewTopic,
     OffsetQuery, ProducePartition, ProducePartitionResponse, ProduceRequest, ProduceResponse,
-    TopicMetadata, TopicSelector, decode_frame, encode_frame,
+    TopicMetadata, TopicSelector,
 };
 use corelog_protocol::{Acks, ErrorCode, IsolationLevel, Offset, PartitionIndex, ShardId, TopicId};
-use rustls::{ClientConnection, Stream};
+use rustls::ClientConnection;
 
-/// Response timeout, long enough that reaching it is a real failure.
-const TIMEOUT: Duration = Duration::from_secs(30);
+use super::raw_client::{RawClient, TIMEOUT, frame, hello};
 
 pub(crate) struct Connection {
-    stream: TcpStream,
-    tls: Option<ClientConnection>,
-    received: BytesMut,
+    raw: RawClient,
     next_correlation_id: u32,
     pub(crate) hello: HelloResponse,
 }
@@ -58,39 +54,24 @@ impl Connection {
         shard: Option<u16>,
         tls: Option<ClientConnection>,
     ) -> Self {
-        let stream = TcpStream::connect(native).unwrap();
-        stream.set_nodelay(true).unwrap();
-        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-        let mut connection = Self {
-            stream,
-            tls,
-            received: BytesMut::new(),
-            next_correlation_id: 1,
-            hello: HelloResponse {
-                version: 0,
-                features: 0,
-                cluster_id: String::new(),
-                broker_id: corelog_protocol::BrokerId::ZERO,
-                shard: ShardId::new(0),
-                shards: 0,
-                max_frame_metadata: 0,
-                max_frame_payload: 0,
-            },
-        };
-        connection.hello = connection.ask(&HelloRequest {
-            min_version: 1,
-            max_version: 1,
+        let mut raw = RawClient::connect(native);
+        raw.tls = tls;
+        let request = HelloRequest {
             client_id: "behaviour-tests".to_owned(),
-            client_software: "corelog-broker tests".to_owned(),
             shard: shard.map(ShardId::new),
-            ..HelloRequest::default()
-        });
-        connection
+            ..hello()
+        };
+        raw.send(&frame(1, &request, &[]));
+        Self {
+            hello: decode_response(raw.receive(), 1).0,
+            raw,
+            next_correlation_id: 2,
+        }
     }
 
     /// Shrinks the socket's receive buffer.
     pub(crate) fn buffer_little(&self) {
-        let socket = socket2::SockRef::from(&self.stream);
+        let socket = socket2::SockRef::from(&self.raw.stream);
         socket.set_recv_buffer_size(4096).unwrap();
     }
 
@@ -106,77 +87,35 @@ impl Connection {
         payload: &[u8],
     ) -> (R, Bytes) {
         let correlation_id = self.send(request, payload);
-        self.receive_response(correlation_id)
-    }
-
-    /// The response to this request, which must be the next frame.
-    fn receive_response<R: Message>(&mut self, correlation_id: u32) -> (R, Bytes) {
-        let frame = self.receive().expect("the broker closed the connection");
-        assert_eq!(frame.header.correlation_id, correlation_id);
-        if frame.header.kind == FrameKind::Error {
-            panic!(
-                "refused: {:?}",
-                ErrorResponse::decode(&frame.metadata).unwrap()
-            );
-        }
-        assert_eq!(frame.header.kind, FrameKind::Response);
-        (R::decode(&frame.metadata).unwrap(), frame.payload)
+        decode_response(self.receive(), correlation_id)
     }
 
     /// Sends requests without payloads in one write. Their responses may come in any order.
     pub(crate) fn ask_at_once<Q: EncodeMessage, R: Message>(&mut self, requests: &[Q]) -> Vec<R> {
         let mut frames = Vec::new();
         for request in requests {
-            frames.extend(
-                encode_frame(FrameKind::Request, self.next_correlation_id, request, 0).unwrap(),
-            );
+            frames.extend(frame(self.next_correlation_id, request, &[]));
             self.next_correlation_id += 1;
         }
-        self.stream.write_all(&frames).unwrap();
+        self.raw.send(&frames);
         let response = |_| R::decode(&self.receive().unwrap().metadata).unwrap();
         requests.iter().map(response).collect()
     }
 
-    /// Sends a request and returns its correlation id.
+    /// Sends a request in one write, and returns its correlation id.
     pub(crate) fn send<Q: EncodeMessage>(&mut self, request: &Q, payload: &[u8]) -> u32 {
         let correlation_id = self.next_correlation_id;
         self.next_correlation_id += 1;
-        let frame =
-            encode_frame(FrameKind::Request, correlation_id, request, payload.len()).unwrap();
-        for bytes in [&frame[..], payload] {
-            match &mut self.tls {
-                Some(tls) => Stream::new(tls, &mut self.stream).write_all(bytes).unwrap(),
-                None => self.stream.write_all(bytes).unwrap(),
-            }
-        }
+        self.raw.send(&frame(correlation_id, request, payload));
         correlation_id
     }
 
     /// The next frame other than a throttle notice; `None` when the broker has closed the connection.
     pub(crate) fn receive(&mut self) -> Option<Frame> {
-        loop {
-            let limits = FrameLimits::default();
-            if let Some(frame) = decode_frame(&mut self.received, &limits).unwrap() {
-                match (frame.header.kind, frame.header.api_key()) {
-                    (FrameKind::Push, Some(ApiKey::Produce)) => continue,
-                    _ => return Some(frame),
-                }
-            }
-            let mut buffer = [0; 64 << 10];
-            let read = match &mut self.tls {
-                Some(tls) => Stream::new(tls, &mut self.stream).read(&mut buffer),
-                None => self.stream.read(&mut buffer),
-            };
-            let count = match read {
-                // A signal of a broker that runs in this process.
-                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-                read => read.unwrap(),
-            };
-            if count == 0 {
-                return None;
-            }
-            self.received.extend_from_slice(&buffer[..count]);
-        }
+        let is_notice = |it: &Frame| {
+            (it.header.kind, it.header.api_key()) == (FrameKind::Push, Some(ApiKey::Produce))
+        };
+        std::iter::from_fn(|| self.raw.receive()).find(|it| !is_notice(it))
     }
 
     pub(crate) fn create_topics(&mut self, topics: Vec<NewTopic>) -> Vec<CreatedTopic> {
@@ -228,9 +167,8 @@ impl Connection {
         batches: &[u8],
     ) -> ProducePartitionResponse {
         let correlation_id = self.send_produce(acks, topic_id, partition, batches);
-        let frame = self.receive().expect("the broker closed the connection");
-        assert_eq!(frame.header.correlation_id, correlation_id);
-        let mut response = ProduceResponse::decode(&frame.metadata).unwrap();
+        let (mut response, _): (ProduceResponse, _) =
+            decode_response(self.receive(), correlation_id);
         assert_eq!(response.partitions.len(), 1);
         response.partitions.remove(0)
     }
@@ -328,7 +266,7 @@ impl Connection {
 
     /// Closes the sending direction.
     pub(crate) fn finish(&self) {
-        self.stream.shutdown(std::net::Shutdown::Write).unwrap();
+        self.raw.finish();
     }
 
     /// One fetch from one partition, waiting at most `max_wait` for a first byte.
@@ -340,7 +278,8 @@ impl Connection {
         max_wait: Duration,
     ) -> (FetchPartitionResponse, Bytes) {
         let correlation_id = self.send_fetch(topic_id, partition, offset, max_wait);
-        let (mut response, payload): (FetchResponse, Bytes) = self.receive_response(correlation_id);
+        let (mut response, payload): (FetchResponse, Bytes) =
+            decode_response(self.receive(), correlation_id);
         assert_eq!(response.partitions.len(), 1);
         (response.partitions.remove(0), payload)
     }
@@ -444,12 +383,23 @@ impl Connection {
                 continue;
             }
             progressed = Instant::now();
-            let fetched = super::values_in(&payload);
+            let fetched = super::records::values_in(&payload);
             values.extend(fetched.into_iter().filter(|(at, _)| *at >= offset));
             let (last, _) = values.last().expect("below the high watermark");
             offset = last.checked_add(1).unwrap();
         }
     }
+}
+
+/// The frame must be the response to this request.
+fn decode_response<R: Message>(frame: Option<Frame>, correlation_id: u32) -> (R, Bytes) {
+    let frame = frame.expect("the broker closed the connection");
+    assert_eq!(frame.header.correlation_id, correlation_id);
+    if frame.header.kind == FrameKind::Error {
+        panic!("refused: {:?}", ErrorResponse::decode(&frame.metadata));
+    }
+    assert_eq!(frame.header.kind, FrameKind::Response);
+    (R::decode(&frame.metadata).unwrap(), frame.payload)
 }
 
 /// Values by their offsets.

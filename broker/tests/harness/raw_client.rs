@@ -1,6 +1,6 @@
 //! A raw client that sends arbitrary bytes.
 
-use std::io::{Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
@@ -9,11 +9,14 @@ use corelog_protocol::native::{
     EncodeMessage, ErrorResponse, FRAME_HEADER_BYTES, Frame, FrameHeader, FrameKind, FrameLimits,
     HelloRequest, decode_frame, encode_frame,
 };
+use rustls::{ClientConnection, Stream};
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+/// Long enough that reaching it is a real failure.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct RawClient {
-    stream: TcpStream,
+    pub(super) stream: TcpStream,
+    pub(super) tls: Option<ClientConnection>,
     received: BytesMut,
 }
 
@@ -26,6 +29,7 @@ impl RawClient {
         stream.set_write_timeout(Some(TIMEOUT)).unwrap();
         Self {
             stream,
+            tls: None,
             received: BytesMut::new(),
         }
     }
@@ -40,12 +44,19 @@ impl RawClient {
     }
 
     pub(crate) fn send(&mut self, bytes: &[u8]) {
-        self.stream.write_all(bytes).unwrap();
+        self.write(bytes).unwrap();
     }
 
     /// False when the broker takes no more.
     pub(crate) fn try_send(&mut self, bytes: &[u8]) -> bool {
-        self.stream.write_all(bytes).is_ok()
+        self.write(bytes).is_ok()
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        match &mut self.tls {
+            Some(tls) => Stream::new(tls, &mut self.stream).write_all(bytes),
+            None => self.stream.write_all(bytes),
+        }
     }
 
     /// Closes the sending direction.
@@ -61,9 +72,15 @@ impl RawClient {
                 return Some(frame);
             }
             let mut buffer = [0; 64 << 10];
-            match self.stream.read(&mut buffer).unwrap() {
-                0 => return None,
-                count => self.received.extend_from_slice(&buffer[..count]),
+            let read = match &mut self.tls {
+                Some(tls) => Stream::new(tls, &mut self.stream).read(&mut buffer),
+                None => self.stream.read(&mut buffer),
+            };
+            match read {
+                Ok(0) => return None,
+                // A signal of a broker that runs in this process.
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                read => self.received.extend_from_slice(&buffer[..read.unwrap()]),
             }
         }
     }

@@ -1,6 +1,7 @@
 //! The admin APIs, in cases that the real clients in `tools/conformance` cannot exercise.
 
 use corelog_protocol::ErrorCode;
+use corelog_protocol::kafka::KafkaApi;
 use corelog_protocol::kafka::messages::create_topics::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
@@ -19,7 +20,6 @@ use corelog_protocol::kafka::messages::{
     DescribeProducersResponse, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
-use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 use corelog_protocol::{Compression, TopicId};
 use tempfile::TempDir;
 
@@ -45,8 +45,7 @@ pub(super) fn create(client: &mut KafkaClient, topics: Vec<CreatableTopic<'_>>) 
         topics,
         ..Default::default()
     };
-    let body = client.ask(KafkaApi::CreateTopics, 7, &request);
-    let response = CreateTopicsResponse::decode(&body, 7).unwrap();
+    let response: CreateTopicsResponse<'_> = client.call(KafkaApi::CreateTopics, 7, &request);
     let topics = response.topics.iter();
     topics
         .map(|it| {
@@ -155,8 +154,7 @@ fn topics_are_deleted_by_name_or_by_id() {
         ],
         ..Default::default()
     };
-    let body = client.ask(KafkaApi::DeleteTopics, 6, &request);
-    let response = DeleteTopicsResponse::decode(&body, 6).unwrap();
+    let response: DeleteTopicsResponse<'_> = client.call(KafkaApi::DeleteTopics, 6, &request);
     let errors: Vec<_> = response
         .responses
         .iter()
@@ -190,8 +188,7 @@ pub(super) fn described(
         include_synonyms: true,
         include_documentation: true,
     };
-    let body = client.ask(KafkaApi::DescribeConfigs, 4, &request);
-    let response = DescribeConfigsResponse::decode(&body, 4).unwrap();
+    let response: DescribeConfigsResponse<'_> = client.call(KafkaApi::DescribeConfigs, 4, &request);
     let result = &response.results[0];
     assert_eq!((result.error_code, result.configs.len()), (0, 1));
     let config = &result.configs[0];
@@ -225,8 +222,8 @@ pub(super) fn alter(
         }],
         ..Default::default()
     };
-    let body = client.ask(KafkaApi::IncrementalAlterConfigs, 1, &request);
-    let response = IncrementalAlterConfigsResponse::decode(&body, 1).unwrap();
+    let response: IncrementalAlterConfigsResponse<'_> =
+        client.call(KafkaApi::IncrementalAlterConfigs, 1, &request);
     ErrorCode::from_code(response.responses[0].error_code).unwrap()
 }
 
@@ -263,8 +260,8 @@ fn what_brokers_groups_and_loggers_go_by_changes_while_they_run() {
             topic_partitions: Some(Vec::new()),
             ..Default::default()
         };
-        let body = client.ask(KafkaApi::ConsumerGroupHeartbeat, 1, &joining);
-        let joined = ConsumerGroupHeartbeatResponse::decode(&body, 1).unwrap();
+        let joined: ConsumerGroupHeartbeatResponse<'_> =
+            client.call(KafkaApi::ConsumerGroupHeartbeat, 1, &joining);
         assert_eq!((joined.error_code, joined.heartbeat_interval_ms), (0, 6000));
         assert!(broker.stop().success());
         broker = BrokerProcess::start(dir.path(), 1);
@@ -296,8 +293,8 @@ fn a_throttle_is_described_only_while_it_is_set() {
         for (operation, value, count) in [(0, Some("5000000"), 3), (1, None, 0)] {
             let changes = rates.map(|name| (name, operation, value));
             assert_eq!(alter(&mut client, BROKER, owner, &changes), ErrorCode::None);
-            let body = client.ask(KafkaApi::DescribeConfigs, 4, &request);
-            let response = DescribeConfigsResponse::decode(&body, 4).unwrap();
+            let response: DescribeConfigsResponse<'_> =
+                client.call(KafkaApi::DescribeConfigs, 4, &request);
             let values = Vec::from_iter(response.results[0].configs.iter().map(|it| it.value));
             assert_eq!(values, vec![value; count]);
         }
@@ -327,8 +324,7 @@ fn only_what_was_set_is_shown_as_dynamic() {
         }],
         ..Default::default()
     };
-    let body = client.ask(KafkaApi::DescribeConfigs, 4, &request);
-    let response = DescribeConfigsResponse::decode(&body, 4).unwrap();
+    let response: DescribeConfigsResponse<'_> = client.call(KafkaApi::DescribeConfigs, 4, &request);
     let configs = response.results[0].configs.iter();
     let dynamic = configs.filter(|it| matches!(it.config_source, 2 | 3));
     let mut names: Vec<_> = dynamic.map(|it| it.name).collect();
@@ -449,8 +445,8 @@ fn partitions_are_described_in_portions() {
                 })
             }),
         };
-        let body = client.ask(KafkaApi::DescribeTopicPartitions, 0, &request);
-        let response = DescribeTopicPartitionsResponse::decode(&body, 0).unwrap();
+        let response: DescribeTopicPartitionsResponse<'_> =
+            client.call(KafkaApi::DescribeTopicPartitions, 0, &request);
         for topic in &response.topics {
             assert_eq!(topic.error_code != 0, topic.name == Some("nowhere"));
             for partition in &topic.partitions {
@@ -484,8 +480,8 @@ fn producers_and_sizes_of_partitions_are_reported() {
             partition_indexes: vec![0, 5, 0],
         }],
     };
-    let body = client.ask(KafkaApi::DescribeProducers, 0, &request);
-    let response = DescribeProducersResponse::decode(&body, 0).unwrap();
+    let response: DescribeProducersResponse<'_> =
+        client.call(KafkaApi::DescribeProducers, 0, &request);
     let [known, unknown, again] = &response.topics[0].partitions[..] else {
         panic!("{response:?}");
     };
@@ -496,12 +492,11 @@ fn producers_and_sizes_of_partitions_are_reported() {
         ErrorCode::UnknownTopicOrPartition.code()
     );
     assert_eq!(again.error_code, ErrorCode::InvalidRequest.code());
-    let body = client.ask(
+    let response: DescribeLogDirsResponse<'_> = client.call(
         KafkaApi::DescribeLogDirs,
         4,
         &DescribeLogDirsRequest::default(),
     );
-    let response = DescribeLogDirsResponse::decode(&body, 4).unwrap();
     let orders = response.results[0]
         .topics
         .iter()
@@ -524,8 +519,8 @@ fn the_cluster_is_described_to_who_asks_for_brokers() {
             endpoint_type,
             ..Default::default()
         };
-        let body = client.ask(KafkaApi::DescribeCluster, 1, &request);
-        let response = DescribeClusterResponse::decode(&body, 1).unwrap();
+        let response: DescribeClusterResponse<'_> =
+            client.call(KafkaApi::DescribeCluster, 1, &request);
         assert_eq!(response.error_code, expected.code());
         let brokers: Vec<_> = response.brokers.iter().map(|it| it.broker_id).collect();
         assert_eq!(brokers, if endpoint_type == 1 { vec![1] } else { vec![] });

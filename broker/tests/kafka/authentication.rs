@@ -84,14 +84,13 @@ fn what_precedes_a_login_is_bounded_in_kind_size_number_and_time() {
     }
 
     let mut client = connect();
-    let body = client.ask(
+    let mut response: SaslHandshakeResponse<'_> = client.call(
         KafkaApi::SaslHandshake,
         1,
         &SaslHandshakeRequest {
             mechanism: "SCRAM-SHA-256",
         },
     );
-    let mut response = SaslHandshakeResponse::decode(&body, 1).unwrap();
     response.mechanisms.sort_unstable();
     assert_eq!(
         response.error_code,
@@ -183,8 +182,8 @@ fn an_administrator_cannot_take_over_a_super_user() {
     for (user, expected) in [("admin", [denied, 0, denied]), ("alice", [0; 3])] {
         let mut client = KafkaClient::connect(broker.kafka());
         assert_eq!(log_in(&mut client, user, PASSWORD), (0, 0));
-        let body = client.ask(KafkaApi::AlterUserScramCredentials, 0, &request);
-        let response = AlterUserScramCredentialsResponse::decode(&body, 0).unwrap();
+        let response: AlterUserScramCredentialsResponse<'_> =
+            client.call(KafkaApi::AlterUserScramCredentials, 0, &request);
         let codes: Vec<i16> = response.results.iter().map(|it| it.error_code).collect();
         assert_eq!(codes, expected, "{user}");
     }

@@ -218,8 +218,7 @@ fn api_versions_of_the_future_get_a_response_in_version_0() {
             client_software_version: "1.0",
             ..Default::default()
         };
-        let body = client.ask(KafkaApi::ApiVersions, 3, &request);
-        let response = ApiVersionsResponse::decode(&body, 3).unwrap();
+        let response: ApiVersionsResponse<'_> = client.call(KafkaApi::ApiVersions, 3, &request);
         assert_eq!(response.error_code, error, "{name}");
     }
 }
@@ -276,14 +275,13 @@ fn names_that_no_topic_may_have_are_rejected_where_a_topic_would_be_made() {
     let mut client = KafkaClient::connect(broker.kafka());
     let long = "x".repeat(250);
     for name in ["", ".", "..", "a/b", "ümlaut", long.as_str()] {
-        let body = client.ask(KafkaApi::Metadata, 9, &metadata_of(name));
-        let response = MetadataResponse::decode(&body, 9).unwrap();
+        let response: MetadataResponse<'_> = client.call(KafkaApi::Metadata, 9, &metadata_of(name));
         let expected = ErrorCode::InvalidTopicException.code();
         assert_eq!(response.topics[0].error_code, expected, "{name}");
     }
     // As in Kafka, this creates the internal topic, which Burrow depends on.
-    let body = client.ask(KafkaApi::Metadata, 9, &metadata_of("__consumer_offsets"));
-    let response = MetadataResponse::decode(&body, 9).unwrap();
+    let response: MetadataResponse<'_> =
+        client.call(KafkaApi::Metadata, 9, &metadata_of("__consumer_offsets"));
     assert_eq!(response.topics[0].error_code, ErrorCode::None.code());
     assert!(response.topics[0].is_internal);
 }
@@ -317,8 +315,7 @@ fn authentication_is_rejected_as_there_is_none() {
     let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());
     let request = SaslHandshakeRequest { mechanism: "PLAIN" };
-    let body = client.ask(KafkaApi::SaslHandshake, 1, &request);
-    let response = SaslHandshakeResponse::decode(&body, 1).unwrap();
+    let response: SaslHandshakeResponse<'_> = client.call(KafkaApi::SaslHandshake, 1, &request);
     assert_eq!(response.error_code, ErrorCode::IllegalSaslState.code());
     assert!(response.mechanisms.is_empty());
 }

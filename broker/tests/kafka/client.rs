@@ -104,6 +104,17 @@ impl KafkaClient {
         self.response_to(asked, api, version)
     }
 
+    /// Sends a request and decodes its response. The response borrows its bytes, which are leaked.
+    pub(crate) fn call<'a, R: KafkaMessage<'static>>(
+        &mut self,
+        api: KafkaApi,
+        version: i16,
+        request: &impl KafkaMessage<'a>,
+    ) -> R {
+        let body = Vec::from(self.ask(api, version, request));
+        R::decode(body.leak(), version).unwrap()
+    }
+
     /// The body of the next response, which must be that to the request.
     pub(super) fn response_to(&mut self, asked: i32, api: KafkaApi, version: i16) -> Bytes {
         let (answered, mut body) = self.receive().expect("the broker closed the connection");

@@ -117,8 +117,7 @@ pub(super) fn heartbeat(client: &mut KafkaClient, joined: &Joined) -> ErrorCode 
         member_id: &joined.member,
         ..Default::default()
     };
-    let body = client.ask(KafkaApi::Heartbeat, 4, &request);
-    let response = HeartbeatResponse::decode(&body, 4).unwrap();
+    let response: HeartbeatResponse = client.call(KafkaApi::Heartbeat, 4, &request);
     ErrorCode::from_code(response.error_code).unwrap()
 }
 
@@ -131,8 +130,7 @@ fn leave(client: &mut KafkaClient, member_id: &str) -> (i16, i16) {
         }],
         ..Default::default()
     };
-    let body = client.ask(KafkaApi::LeaveGroup, 4, &request);
-    let response = LeaveGroupResponse::decode(&body, 4).unwrap();
+    let response: LeaveGroupResponse<'_> = client.call(KafkaApi::LeaveGroup, 4, &request);
     (response.error_code, response.members[0].error_code)
 }
 
@@ -178,8 +176,7 @@ pub(super) fn committed(client: &mut KafkaClient) -> (i64, Option<String>) {
         }],
         ..Default::default()
     };
-    let body = client.ask(KafkaApi::OffsetFetch, 8, &request);
-    let response = OffsetFetchResponse::decode(&body, 8).unwrap();
+    let response: OffsetFetchResponse<'_> = client.call(KafkaApi::OffsetFetch, 8, &request);
     let partition = &response.groups[0].topics[0].partitions[0];
     assert_eq!(partition.error_code, 0);
     (
@@ -322,8 +319,8 @@ fn a_member_is_described_with_its_partitions_until_it_has_revoked_them() {
             topic_partitions: Some(Vec::from_iter(owned)),
             ..Default::default()
         };
-        let body = client.ask(KafkaApi::ConsumerGroupHeartbeat, 1, &request);
-        let response = ConsumerGroupHeartbeatResponse::decode(&body, 1).unwrap();
+        let response: ConsumerGroupHeartbeatResponse<'_> =
+            client.call(KafkaApi::ConsumerGroupHeartbeat, 1, &request);
         *member_epoch = response.member_epoch;
         let topics = response
             .assignment
@@ -337,8 +334,8 @@ fn a_member_is_described_with_its_partitions_until_it_has_revoked_them() {
             ..Default::default()
         };
         let mut client = KafkaClient::connect(broker.kafka());
-        let body = client.ask(KafkaApi::ConsumerGroupDescribe, 1, &request);
-        let response = ConsumerGroupDescribeResponse::decode(&body, 1).unwrap();
+        let response: ConsumerGroupDescribeResponse<'_> =
+            client.call(KafkaApi::ConsumerGroupDescribe, 1, &request);
         let assignment = &response.groups[0].members[0].assignment;
         assert_eq!(assignment.topic_partitions[0].partitions, expected);
         let groups = vec![GROUP.to_owned()];
@@ -406,8 +403,8 @@ fn a_group_has_one_protocol_at_a_time() {
             member_epoch: epoch,
             ..heartbeat.clone()
         };
-        let body = client.ask(KafkaApi::ConsumerGroupHeartbeat, 1, &request);
-        let response = ConsumerGroupHeartbeatResponse::decode(&body, 1).unwrap();
+        let response: ConsumerGroupHeartbeatResponse<'_> =
+            client.call(KafkaApi::ConsumerGroupHeartbeat, 1, &request);
         (
             ErrorCode::from_code(response.error_code).unwrap(),
             response.member_epoch,
@@ -527,16 +524,16 @@ fn only_the_first_hundred_duplicate_groups_and_partitions_get_a_response() {
             groups: vec![GROUP; requested],
             ..Default::default()
         };
-        let body = client.ask(KafkaApi::DescribeGroups, 5, &request);
-        let response = kafka::DescribeGroupsResponse::decode(&body, 5).unwrap();
+        let response: kafka::DescribeGroupsResponse<'_> =
+            client.call(KafkaApi::DescribeGroups, 5, &request);
         assert_eq!(response.groups.len(), answered);
 
         let request = ConsumerGroupDescribeRequest {
             group_ids: vec![GROUP; requested],
             ..Default::default()
         };
-        let body = client.ask(KafkaApi::ConsumerGroupDescribe, 0, &request);
-        let response = ConsumerGroupDescribeResponse::decode(&body, 0).unwrap();
+        let response: ConsumerGroupDescribeResponse<'_> =
+            client.call(KafkaApi::ConsumerGroupDescribe, 0, &request);
         assert_eq!(response.groups.len(), answered);
 
         let groups = (0..requested).map(|_| OffsetFetchRequestGroup {
@@ -552,8 +549,7 @@ fn only_the_first_hundred_duplicate_groups_and_partitions_get_a_response() {
             groups: groups.collect(),
             ..Default::default()
         };
-        let body = client.ask(KafkaApi::OffsetFetch, 8, &request);
-        let response = OffsetFetchResponse::decode(&body, 8).unwrap();
+        let response: OffsetFetchResponse<'_> = client.call(KafkaApi::OffsetFetch, 8, &request);
         assert_eq!(response.groups.len(), answered);
         assert_eq!(response.groups[0].topics[0].partitions.len(), answered);
     }

@@ -44,8 +44,7 @@ fn each_partition_gets_its_own_batches_in_every_version() {
     }
     // A connection's first large request is read whole, so version 3 is sent twice.
     for (offset, version) in (0..).zip(std::iter::once(3).chain(3..=13)) {
-        let body = client.ask(KafkaApi::Produce, version, &request);
-        let response = ProduceResponse::decode(&body, version).unwrap();
+        let response: ProduceResponse<'_> = client.call(KafkaApi::Produce, version, &request);
         assert_ne!(response.responses[0].partition_responses[1].error_code, 0);
         for (number, (name, _, _)) in topics.into_iter().enumerate().skip(1) {
             let partitions = &response.responses[number].partition_responses;

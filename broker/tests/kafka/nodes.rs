@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use corelog_protocol::ErrorCode;
+use corelog_protocol::kafka::KafkaApi;
 use corelog_protocol::kafka::messages::{
     CreateTopicsRequest, FindCoordinatorRequest, FindCoordinatorResponse, MetadataResponse,
     create_topics::CreatableTopic,
 };
-use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 use tempfile::TempDir;
 
 use super::KafkaClient;
@@ -33,8 +33,7 @@ fn requests_that_go_to_the_node_of_their_partition_need_no_hop() {
         ..Default::default()
     };
     first.ask(KafkaApi::CreateTopics, 5, &request);
-    let body = first.ask(KafkaApi::Metadata, 12, &metadata_of("orders"));
-    let metadata = MetadataResponse::decode(&body, 12).unwrap();
+    let metadata: MetadataResponse<'_> = first.call(KafkaApi::Metadata, 12, &metadata_of("orders"));
     let nodes: BTreeMap<i32, SocketAddr> = metadata
         .brokers
         .iter()
@@ -89,7 +88,6 @@ fn requests_that_go_to_the_node_of_their_partition_need_no_hop() {
         coordinator_keys: vec!["billing"],
         ..Default::default()
     };
-    let body = first.ask(KafkaApi::FindCoordinator, 4, &request);
-    let found = FindCoordinatorResponse::decode(&body, 4).unwrap();
+    let found: FindCoordinatorResponse<'_> = first.call(KafkaApi::FindCoordinator, 4, &request);
     assert!(nodes.contains_key(&found.coordinators[0].node_id));
 }

@@ -1,5 +1,6 @@
 //! Offsets by time and by epoch.
 
+use corelog_protocol::kafka::KafkaApi;
 use corelog_protocol::kafka::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use corelog_protocol::kafka::messages::offset_for_leader_epoch::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
@@ -8,7 +9,6 @@ use corelog_protocol::kafka::messages::{
     FetchResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataResponse,
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
 };
-use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 use corelog_protocol::{Compression, ErrorCode, TopicId};
 use tempfile::TempDir;
 
@@ -34,8 +34,8 @@ pub(super) fn list_of(timestamp: i64) -> ListOffsetsRequest<'static> {
 }
 
 fn list(client: &mut KafkaClient, version: i16, timestamp: i64) -> (i16, i64, i64) {
-    let body = client.ask(KafkaApi::ListOffsets, version, &list_of(timestamp));
-    let response = ListOffsetsResponse::decode(&body, version).unwrap();
+    let response: ListOffsetsResponse<'_> =
+        client.call(KafkaApi::ListOffsets, version, &list_of(timestamp));
     let listed = &response.topics[0].partitions[0];
     (listed.error_code, listed.offset, listed.timestamp)
 }
@@ -86,8 +86,8 @@ fn end_of_epoch_in(
         }],
         ..Default::default()
     };
-    let body = client.ask(KafkaApi::OffsetForLeaderEpoch, 4, &request);
-    let response = OffsetForLeaderEpochResponse::decode(&body, 4).unwrap();
+    let response: OffsetForLeaderEpochResponse<'_> =
+        client.call(KafkaApi::OffsetForLeaderEpoch, 4, &request);
     let end = &response.topics[0].partitions[0];
     (end.error_code, end.leader_epoch, end.end_offset)
 }
@@ -156,8 +156,7 @@ fn an_epoch_ends_where_the_next_start_found_the_log() {
     let mut fetch = |last_fetched_epoch, offset| {
         let mut request = fetch_of("orders", TopicId::ZERO, offset);
         request.topics[0].partitions[0].last_fetched_epoch = last_fetched_epoch;
-        let body = client.ask(KafkaApi::Fetch, 12, &request);
-        let response = FetchResponse::decode(&body, 12).unwrap();
+        let response: FetchResponse<'_> = client.call(KafkaApi::Fetch, 12, &request);
         let partition = &response.responses[0].partitions[0];
         let diverging = &partition.diverging_epoch;
         let error = ErrorCode::from_code(partition.error_code).unwrap();
@@ -171,8 +170,8 @@ fn an_epoch_ends_where_the_next_start_found_the_log() {
 
 /// The offset for a timestamp, and its leader epoch.
 fn list_epoch(client: &mut KafkaClient, timestamp: i64) -> (i64, i32) {
-    let body = client.ask(KafkaApi::ListOffsets, 7, &list_of(timestamp));
-    let response = ListOffsetsResponse::decode(&body, 7).unwrap();
+    let response: ListOffsetsResponse<'_> =
+        client.call(KafkaApi::ListOffsets, 7, &list_of(timestamp));
     let listed = &response.topics[0].partitions[0];
     (listed.offset, listed.leader_epoch)
 }
@@ -196,8 +195,8 @@ fn a_consumer_of_an_empty_partition_keeps_its_position_over_a_restart() {
         let broker = BrokerProcess::start(dir.path(), 1);
         let mut client = KafkaClient::connect(broker.kafka());
         let validate = |client: &mut KafkaClient| {
-            let body = client.ask(KafkaApi::Metadata, 12, &metadata_of("orders"));
-            let metadata = MetadataResponse::decode(&body, 12).unwrap();
+            let metadata: MetadataResponse<'_> =
+                client.call(KafkaApi::Metadata, 12, &metadata_of("orders"));
             let current_leader_epoch = metadata.topics[0].partitions[0].leader_epoch;
             assert!(current_leader_epoch > known_by, "the leader is another one");
             let asked = OffsetForLeaderPartition {

@@ -178,9 +178,8 @@ fn every_version_of_a_produce_writes() {
         let batch = batch_of(["value"]);
         let mut request = produce_of(-1, "orders", 0, &batch);
         request.topic_data[0].topic_id = id;
-        let body = client.ask(KafkaApi::Produce, version, &request);
-        let response =
-            corelog_protocol::kafka::messages::ProduceResponse::decode(&body, version).unwrap();
+        let response: corelog_protocol::kafka::messages::ProduceResponse<'_> =
+            client.call(KafkaApi::Produce, version, &request);
         let partition = &response.responses[0].partition_responses[0];
         assert_eq!(
             (partition.error_code, partition.base_offset),
@@ -197,8 +196,7 @@ fn a_retry_is_acknowledged_and_a_gap_rejected() {
     let mut client = KafkaClient::connect(broker.kafka());
     client.topic("orders");
     let request = InitProducerIdRequest::default();
-    let body = client.ask(KafkaApi::InitProducerId, 4, &request);
-    let given = InitProducerIdResponse::decode(&body, 4).unwrap();
+    let given: InitProducerIdResponse = client.call(KafkaApi::InitProducerId, 4, &request);
     assert_eq!((given.error_code, given.producer_epoch), (0, 0));
     let first = stamped(Compression::None, given.producer_id, 0);
     for _ in 0..2 {

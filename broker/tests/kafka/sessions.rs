@@ -55,8 +55,7 @@ fn fetch_waiting(
         forgotten_topics_data: forgotten.collect(),
         ..Default::default()
     };
-    let body = client.ask(KafkaApi::Fetch, VERSION, &request);
-    let response = FetchResponse::decode(&body, VERSION).unwrap();
+    let response: FetchResponse<'_> = client.call(KafkaApi::Fetch, VERSION, &request);
     let reported = response.responses.iter().map(|topic| {
         let Records::Here(records) = topic.partitions[0].records else {
             panic!("records are here when they were read");

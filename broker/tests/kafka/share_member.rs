@@ -198,8 +198,8 @@ pub(crate) fn reset(address: SocketAddr, group: &str, topic: &str, partitions: i
             ..Default::default()
         };
         client.ask(KafkaApi::FindCoordinator, 3, &lookup);
-        let body = client.ask(KafkaApi::AlterShareGroupOffsets, 0, &request);
-        let response = AlterShareGroupOffsetsResponse::decode(&body, 0).unwrap();
+        let response: AlterShareGroupOffsetsResponse<'_> =
+            client.call(KafkaApi::AlterShareGroupOffsets, 0, &request);
         error = ErrorCode::from_code(response.error_code).unwrap();
         !error.is_retriable()
     });

@@ -199,8 +199,7 @@ fn a_share_group_and_a_consumer_group_never_have_one_name() {
             ..Default::default()
         };
         (request.topics[0].name, request.topics[0].partitions) = (TOPIC, vec![Default::default()]);
-        let body = client.ask(KafkaApi::OffsetCommit, 9, &request);
-        let response = OffsetCommitResponse::decode(&body, 9).unwrap();
+        let response: OffsetCommitResponse<'_> = client.call(KafkaApi::OffsetCommit, 9, &request);
         assert_eq!(response.topics[0].partitions[0].error_code, error.code());
     }
     for group in ["readers", "none"] {
@@ -328,8 +327,8 @@ fn a_new_group_gets_all_records_from_its_subscription_on_although_it_cannot_fetc
             subscribed_topic_names: Some(vec![TOPIC, "later"]),
             ..Default::default()
         };
-        let body = KafkaClient::connect(address).ask(KafkaApi::ShareGroupHeartbeat, 1, &request);
-        let response = ShareGroupHeartbeatResponse::decode(&body, 1).unwrap();
+        let response: ShareGroupHeartbeatResponse<'_> =
+            KafkaClient::connect(address).call(KafkaApi::ShareGroupHeartbeat, 1, &request);
         assert_eq!(response.error_code, 0);
     };
     queue.produce(0, &["old"]);

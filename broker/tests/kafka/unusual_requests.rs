@@ -43,8 +43,8 @@ fn idempotent_producers_that_name_one_id_get_different_ones() {
             ..Default::default()
         };
         let ids = (0..3).map(|_| {
-            let body = client.ask(KafkaApi::InitProducerId, 4, &request);
-            let response = InitProducerIdResponse::decode(&body, 4).unwrap();
+            let response: InitProducerIdResponse =
+                client.call(KafkaApi::InitProducerId, 4, &request);
             assert_eq!((response.error_code, response.producer_epoch), (0, 0));
             response.producer_id
         });
@@ -68,8 +68,7 @@ fn an_offset_expires_after_the_retention_in_its_commit() {
     with_client(|client| {
         let mut request = commit_of(None, 9);
         request.retention_time_ms = 1;
-        let body = client.ask(KafkaApi::OffsetCommit, 2, &request);
-        let response = OffsetCommitResponse::decode(&body, 2).unwrap();
+        let response: OffsetCommitResponse<'_> = client.call(KafkaApi::OffsetCommit, 2, &request);
         assert_eq!(response.topics[0].partitions[0].error_code, 0);
         until(|| committed(client).0 == -1);
     });
@@ -93,8 +92,8 @@ fn one_request_deletes_as_many_offsets_as_fit_in_a_batch() {
                     partitions: partitions.collect(),
                 }],
             };
-            let body = client.ask(KafkaApi::OffsetDelete, 0, &request);
-            let response = OffsetDeleteResponse::decode(&body, 0).unwrap();
+            let response: OffsetDeleteResponse<'_> =
+                client.call(KafkaApi::OffsetDelete, 0, &request);
             assert_eq!(
                 (response.error_code, committed(client).0),
                 (error.code(), left)

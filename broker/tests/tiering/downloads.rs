@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::fetch::{FetchPartition, FetchTopic};
 use corelog_protocol::kafka::messages::{FetchRequest, FetchResponse};
-use corelog_protocol::kafka::{KafkaApi, KafkaMessage, Records};
+use corelog_protocol::kafka::{KafkaApi, Records};
 use tempfile::TempDir;
 
 use super::deleting::alter;
@@ -99,8 +99,7 @@ impl ColdTopic {
                 }],
                 ..Default::default()
             };
-            let body = client.ask(KafkaApi::Fetch, 12, &request);
-            let response = FetchResponse::decode(&body, 12).unwrap();
+            let response: FetchResponse<'_> = client.call(KafkaApi::Fetch, 12, &request);
             for fetched in &response.responses[0].partitions {
                 let (0, Records::Here(batches)) = (fetched.error_code, &fetched.records) else {
                     panic!("a fetch has failed with {}", fetched.error_code);

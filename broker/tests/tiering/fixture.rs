@@ -236,7 +236,7 @@ pub(super) fn take_over(broker: &BrokerProcess) {
         ..Default::default()
     };
     let mut client = KafkaClient::connect(broker.kafka());
-    let body = client.ask(KafkaApi::IncrementalAlterConfigs, 1, &request);
-    let response = IncrementalAlterConfigsResponse::decode(&body, 1).unwrap();
+    let response: IncrementalAlterConfigsResponse<'_> =
+        client.call(KafkaApi::IncrementalAlterConfigs, 1, &request);
     assert_eq!(response.responses[0].error_code, 0);
 }

@@ -8,7 +8,7 @@ use corelog_client::{
 };
 use corelog_protocol::kafka::messages::fetch::{FetchPartition, FetchTopic};
 use corelog_protocol::kafka::messages::{FetchRequest, FetchResponse};
-use corelog_protocol::kafka::{KafkaApi, KafkaMessage, Records};
+use corelog_protocol::kafka::{KafkaApi, Records};
 use corelog_protocol::native::{RemotePartition, RestoreTopicRequest};
 use corelog_protocol::{ErrorCode, LeaderEpoch, Offset};
 use tempfile::TempDir;
@@ -90,8 +90,7 @@ fn a_log_larger_than_the_memory_for_it_is_read_ahead_through_kafkas_protocol() {
             }],
             ..Default::default()
         };
-        let body = client.ask(KafkaApi::Fetch, 12, &request);
-        let response = FetchResponse::decode(&body, 12).unwrap();
+        let response: FetchResponse<'_> = client.call(KafkaApi::Fetch, 12, &request);
         let fetched = &response.responses[0].partitions[0];
         assert_eq!((fetched.error_code, fetched.log_start_offset), (0, 0));
         let Records::Here(batches @ [_, ..]) = fetched.records else {

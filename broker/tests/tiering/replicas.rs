@@ -10,7 +10,7 @@ use corelog_protocol::kafka::messages::fetch::{FetchPartition, FetchTopic};
 use corelog_protocol::kafka::messages::{
     AlterPartitionReassignmentsRequest, FetchRequest, FetchResponse,
 };
-use corelog_protocol::kafka::{KafkaApi, KafkaMessage, Records};
+use corelog_protocol::kafka::{KafkaApi, Records};
 use corelog_protocol::native::{
     DescribeRemoteLogsRequest, DescribeRemoteLogsResponse, DescribeReplicasRequest,
     DescribeReplicasResponse, TopicSelector,
@@ -164,8 +164,8 @@ fn fetch_from_rack(broker: &BrokerProcess, rack: &str, fetch_offset: i64) -> (i3
         }],
         ..Default::default()
     };
-    let body = KafkaClient::connect(broker.kafka()).ask(KafkaApi::Fetch, 11, &request);
-    let response = FetchResponse::decode(&body, 11).unwrap();
+    let response: FetchResponse<'_> =
+        KafkaClient::connect(broker.kafka()).call(KafkaApi::Fetch, 11, &request);
     let fetched = &response.responses[0].partitions[0];
     let Records::Here(batches) = fetched.records else {
         panic!("records are here when they were read");

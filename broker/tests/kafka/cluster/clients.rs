@@ -98,8 +98,7 @@ fn each_leader_serves_and_the_others_name_it(cluster: &Cluster, seen: &MetadataV
         );
         let endpoint =
             |node, host: &str, port: i32| (node, format!("{host}:{port}").parse().unwrap());
-        let body = wrong.ask(KafkaApi::Produce, 10, &produce);
-        let response = ProduceResponse::decode(&body, 10).unwrap();
+        let response: ProduceResponse<'_> = wrong.call(KafkaApi::Produce, 10, &produce);
         let reported = &response.responses[0].partition_responses[0];
         let named = response
             .node_endpoints
@@ -116,8 +115,7 @@ fn each_leader_serves_and_the_others_name_it(cluster: &Cluster, seen: &MetadataV
 
         let mut fetch = fetch_of("", wrong.topic("orders"), 0);
         fetch.topics[0].partitions[0].partition = partition;
-        let body = wrong.ask(KafkaApi::Fetch, 16, &fetch);
-        let response = FetchResponse::decode(&body, 16).unwrap();
+        let response: FetchResponse<'_> = wrong.call(KafkaApi::Fetch, 16, &fetch);
         let reported = &response.responses[0].partitions[0];
         let named = response
             .node_endpoints
@@ -140,8 +138,8 @@ fn each_leader_serves_and_the_others_name_it(cluster: &Cluster, seen: &MetadataV
             wrong.topic("orders"),
         );
         member.partition = partition;
-        let body = wrong.ask(KafkaApi::ShareFetch, 2, &member.fetch_request(&[]));
-        let response = ShareFetchResponse::decode(&body, 2).unwrap();
+        let response: ShareFetchResponse<'_> =
+            wrong.call(KafkaApi::ShareFetch, 2, &member.fetch_request(&[]));
         let reported = &response.responses[0].partitions[0];
         let named = response.node_endpoints.iter();
         let named = named.map(|it| endpoint(it.node_id, it.host, it.port));
@@ -160,8 +158,7 @@ fn coordinators(client: &mut KafkaClient, key_type: i8) -> BTreeMap<&'static str
         coordinator_keys: KEYS.to_vec(),
         ..Default::default()
     };
-    let body = client.ask(KafkaApi::FindCoordinator, 4, &request);
-    let response = FindCoordinatorResponse::decode(&body, 4).unwrap();
+    let response: FindCoordinatorResponse<'_> = client.call(KafkaApi::FindCoordinator, 4, &request);
     let found = KEYS.into_iter().zip(&response.coordinators);
     let found = found.filter_map(|(key, it)| match code(it.error_code) {
         ErrorCode::None => Some((key, it.node_id)),

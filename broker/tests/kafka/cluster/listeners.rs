@@ -52,8 +52,8 @@ fn clients_are_told_the_addresses_of_their_listener() {
 fn all_responses_name(host: &str, address: SocketAddr) {
     let mut client = KafkaClient::connect(address);
     client.topic("orders");
-    let body = client.ask(KafkaApi::Metadata, 12, &metadata_of("orders"));
-    let metadata = MetadataResponse::decode(&body, 12).unwrap();
+    let metadata: MetadataResponse<'_> =
+        client.call(KafkaApi::Metadata, 12, &metadata_of("orders"));
     let told: Vec<_> = metadata
         .brokers
         .iter()
@@ -94,8 +94,8 @@ fn all_responses_name(host: &str, address: SocketAddr) {
             key: "group",
             ..Default::default()
         };
-        let body = client.ask(KafkaApi::FindCoordinator, 1, &request);
-        let found = FindCoordinatorResponse::decode(&body, 1).unwrap();
+        let found: FindCoordinatorResponse<'_> =
+            client.call(KafkaApi::FindCoordinator, 1, &request);
         code(found.error_code) == ErrorCode::None
             && (found.host, found.port) == (host, found.node_id)
     });

@@ -39,8 +39,8 @@ struct MetadataView {
 impl MetadataView {
     /// Makes the topic, if it is not there.
     fn at(client: &mut KafkaClient, topic: &str) -> Self {
-        let body = client.ask(KafkaApi::Metadata, 12, &metadata_of(topic));
-        let reported = MetadataResponse::decode(&body, 12).unwrap();
+        let reported: MetadataResponse<'_> =
+            client.call(KafkaApi::Metadata, 12, &metadata_of(topic));
         let nodes = reported.brokers.iter().map(|it| {
             let address = format!("{}:{}", it.host, it.port).parse().unwrap();
             (it.node_id, address, it.rack.map(str::to_owned))

@@ -100,8 +100,8 @@ fn reassign(
         ..Default::default()
     };
     with_controller(|| {
-        let body = client.ask(KafkaApi::AlterPartitionReassignments, 1, &request);
-        let response = AlterPartitionReassignmentsResponse::decode(&body, 1).unwrap();
+        let response: AlterPartitionReassignmentsResponse<'_> =
+            client.call(KafkaApi::AlterPartitionReassignments, 1, &request);
         code(response.responses[0].partitions[0].error_code)
     })
 }
@@ -112,8 +112,8 @@ fn ongoing(client: &mut KafkaClient) -> Option<[Vec<i32>; 3]> {
         topics: None,
         ..Default::default()
     };
-    let body = client.ask(KafkaApi::ListPartitionReassignments, 0, &request);
-    let response = ListPartitionReassignmentsResponse::decode(&body, 0).unwrap();
+    let response: ListPartitionReassignmentsResponse<'_> =
+        client.call(KafkaApi::ListPartitionReassignments, 0, &request);
     let it = &response.topics.first()?.partitions[0];
     Some([&it.replicas, &it.adding_replicas, &it.removing_replicas].map(|nodes| brokers(nodes)))
 }
@@ -128,8 +128,7 @@ fn elect(client: &mut KafkaClient, election_type: i8) -> ErrorCode {
         ..Default::default()
     };
     with_controller(|| {
-        let body = client.ask(KafkaApi::ElectLeaders, 2, &request);
-        let response = ElectLeadersResponse::decode(&body, 2).unwrap();
+        let response: ElectLeadersResponse<'_> = client.call(KafkaApi::ElectLeaders, 2, &request);
         code(response.replica_election_results[0].partition_result[0].error_code)
     })
 }

@@ -65,12 +65,11 @@ fn partitions_go_where_they_are_assigned(cluster: &Cluster) {
     for (broker, expected) in [(1, &[1][..]), (2, &[]), (3, &[0, 2])] {
         let mut client = connect(cluster, broker);
         until(|| {
-            let body = client.ask(
+            let response: DescribeLogDirsResponse<'_> = client.call(
                 KafkaApi::DescribeLogDirs,
                 4,
                 &DescribeLogDirsRequest::default(),
             );
-            let response = DescribeLogDirsResponse::decode(&body, 4).unwrap();
             let held = response.results[0]
                 .topics
                 .iter()
@@ -127,8 +126,7 @@ fn quorum(client: &mut KafkaClient) -> [Vec<(i32, TopicId)>; 2] {
             partitions: vec![QuorumPartition { partition_index: 0 }],
         }],
     };
-    let body = client.ask(KafkaApi::DescribeQuorum, 2, &request);
-    let response = DescribeQuorumResponse::decode(&body, 2).unwrap();
+    let response: DescribeQuorumResponse<'_> = client.call(KafkaApi::DescribeQuorum, 2, &request);
     let reported = &response.topics[0].partitions[0];
     let member = |it: &ReplicaState| (it.replica_id, it.replica_directory_id);
     [&reported.current_voters, &reported.observers]
@@ -212,8 +210,8 @@ fn a_broker_is_unregistered_when_it_is_stopped_and_holds_nothing(cluster: &mut C
             include_fenced_brokers,
             ..Default::default()
         };
-        let body = client.ask(KafkaApi::DescribeCluster, 2, &request);
-        let response = DescribeClusterResponse::decode(&body, 2).unwrap();
+        let response: DescribeClusterResponse<'_> =
+            client.call(KafkaApi::DescribeCluster, 2, &request);
         let brokers = response
             .brokers
             .iter()
@@ -242,8 +240,7 @@ fn a_broker_is_unregistered_when_it_is_stopped_and_holds_nothing(cluster: &mut C
         topic_partitions: None,
         ..Default::default()
     };
-    let body = client.ask(KafkaApi::ElectLeaders, 2, &everywhere);
-    let response = ElectLeadersResponse::decode(&body, 2).unwrap();
+    let response: ElectLeadersResponse<'_> = client.call(KafkaApi::ElectLeaders, 2, &everywhere);
     let results = response
         .replica_election_results
         .iter()

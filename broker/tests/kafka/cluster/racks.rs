@@ -5,11 +5,11 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 
 use corelog_protocol::ErrorCode;
+use corelog_protocol::kafka::KafkaApi;
 use corelog_protocol::kafka::messages::create_topics::{
     CreatableReplicaAssignment, CreatableTopic,
 };
 use corelog_protocol::kafka::messages::{FetchRequest, FetchResponse, ListOffsetsResponse};
-use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 
 use super::{SETTINGS, code, connect, create, until_all_know};
 use crate::harness::{Cluster, batch_of, until, values_in};
@@ -50,8 +50,7 @@ fn fetch(cluster: &Cluster, broker: i32, rack_id: &str, offset: i64) -> (ErrorCo
         rack_id,
         ..fetch_of("orders", client.topic("orders"), offset)
     };
-    let body = client.ask(KafkaApi::Fetch, 11, &request);
-    let response = FetchResponse::decode(&body, 11).unwrap();
+    let response: FetchResponse<'_> = client.call(KafkaApi::Fetch, 11, &request);
     let reported = &response.responses[0].partitions[0];
     let records = values_in(&client.fetch_in(11, &request).1).len();
     (
@@ -93,8 +92,7 @@ fn every_replica_serves_the_debugging_replica_id() {
         let mut list = |replica_id, timestamp| {
             let mut request = list_of(timestamp);
             request.replica_id = replica_id;
-            let body = client.ask(KafkaApi::ListOffsets, 7, &request);
-            let response = ListOffsetsResponse::decode(&body, 7).unwrap();
+            let response: ListOffsetsResponse<'_> = client.call(KafkaApi::ListOffsets, 7, &request);
             let listed = &response.topics[0].partitions[0];
             (code(listed.error_code), listed.offset)
         };

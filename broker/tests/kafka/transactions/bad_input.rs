@@ -1,10 +1,10 @@
 //! Invalid transactional requests fail with Kafka's error codes, and have no effect.
 
 use corelog_protocol::ErrorCode;
+use corelog_protocol::kafka::KafkaApi;
 use corelog_protocol::kafka::messages::{
     FindCoordinatorRequest, FindCoordinatorResponse, ProduceRequest,
 };
-use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 use corelog_protocol::record::EndMarker;
 use corelog_protocol::{ProducerEpoch, ProducerId, Timestamp, TransactionOutcome};
 use tempfile::TempDir;
@@ -40,8 +40,8 @@ fn an_id_needs_a_name_and_a_time_out_within_the_maximum() {
         key_type: 1,
         ..Default::default()
     };
-    let body = producer.client.ask(KafkaApi::FindCoordinator, 3, &request);
-    let found = FindCoordinatorResponse::decode(&body, 3).unwrap();
+    let found: FindCoordinatorResponse<'_> =
+        producer.client.call(KafkaApi::FindCoordinator, 3, &request);
     assert_eq!(code(found.error_code), ErrorCode::InvalidRequest);
     assert!(found.error_message.unwrap().contains("transactional.id"));
 }

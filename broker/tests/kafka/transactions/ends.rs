@@ -1,8 +1,8 @@
 //! Transactions end by commit, abort, fencing or timeout.
 
 use corelog_protocol::ErrorCode;
+use corelog_protocol::kafka::KafkaApi;
 use corelog_protocol::kafka::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 use tempfile::TempDir;
 
 use super::producer::{OLDEST, Producer, TIMEOUT_MS, V1, V2};
@@ -21,8 +21,8 @@ fn clients_learn_that_they_may_speak_the_newer_protocol() {
     };
     for version in [3, 4] {
         let mut client = KafkaClient::connect(broker.kafka());
-        let body = client.ask(KafkaApi::ApiVersions, version, &request);
-        let response = ApiVersionsResponse::decode(&body, version).unwrap();
+        let response: ApiVersionsResponse<'_> =
+            client.call(KafkaApi::ApiVersions, version, &request);
         let mut finalized = response.finalized_features.iter();
         let found = finalized.find(|it| it.name == "transaction.version");
         assert_eq!(found.map(|it| it.max_version_level), Some(2));

@@ -1,11 +1,11 @@
 //! Offsets that are committed in a transaction (KIP-447).
 
+use corelog_protocol::kafka::KafkaApi;
 use corelog_protocol::kafka::messages::join_group::JoinGroupRequestProtocol;
 use corelog_protocol::kafka::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, JoinGroupRequest,
     JoinGroupResponse, TxnOffsetCommitRequest,
 };
-use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 use corelog_protocol::{ErrorCode, TopicId};
 use tempfile::TempDir;
 
@@ -114,8 +114,7 @@ fn a_classic_group_that_moved_on_rejects_offsets() {
         ..Default::default()
     };
     let (error, (member, generation)) = with_retries(|| {
-        let body = reader.client.ask(KafkaApi::JoinGroup, 3, &request);
-        let joined = JoinGroupResponse::decode(&body, 3).unwrap();
+        let joined: JoinGroupResponse<'_> = reader.client.call(KafkaApi::JoinGroup, 3, &request);
         let member = (joined.member_id.to_owned(), joined.generation_id);
         (code(joined.error_code), member)
     });
@@ -151,10 +150,10 @@ fn a_consumer_group_that_moved_on_rejects_offsets() {
         ..Default::default()
     };
     let (error, epoch) = with_retries(|| {
-        let body = reader
-            .client
-            .ask(KafkaApi::ConsumerGroupHeartbeat, 1, &request);
-        let response = ConsumerGroupHeartbeatResponse::decode(&body, 1).unwrap();
+        let response: ConsumerGroupHeartbeatResponse<'_> =
+            reader
+                .client
+                .call(KafkaApi::ConsumerGroupHeartbeat, 1, &request);
         (code(response.error_code), response.member_epoch)
     });
     assert_eq!(error, ErrorCode::None);

@@ -26,8 +26,8 @@ use crate::kafka::KafkaClient;
 /// The error, and each id with its state.
 fn list(client: &mut KafkaClient, request: &ListTransactionsRequest<'_>) -> (ErrorCode, String) {
     with_retries(|| {
-        let body = client.ask(KafkaApi::ListTransactions, 2, request);
-        let response = ListTransactionsResponse::decode(&body, 2).unwrap();
+        let response: ListTransactionsResponse<'_> =
+            client.call(KafkaApi::ListTransactions, 2, request);
         let listed = response.transaction_states.iter();
         let listed = listed.map(|it| format!("{}:{}", it.transactional_id, it.transaction_state));
         let unknown = response.unknown_state_filters.iter();
@@ -168,8 +168,8 @@ fn only_producer(client: &mut KafkaClient, partition: i32) -> ProducerState {
             partition_indexes: vec![partition],
         }],
     };
-    let body = client.ask(KafkaApi::DescribeProducers, 0, &request);
-    let described = DescribeProducersResponse::decode(&body, 0).unwrap();
+    let described: DescribeProducersResponse<'_> =
+        client.call(KafkaApi::DescribeProducers, 0, &request);
     let [only] = &described.topics[0].partitions[0].active_producers[..] else {
         panic!("{described:?}");
     };
@@ -226,10 +226,10 @@ fn a_client_s_marker_may_only_abort_and_aborts_the_whole_transaction() {
             };
             let mut error = ErrorCode::None;
             until(|| {
-                let body = reader
-                    .client
-                    .ask(KafkaApi::WriteTxnMarkers, version, &request);
-                let response = WriteTxnMarkersResponse::decode(&body, version).unwrap();
+                let response: WriteTxnMarkersResponse<'_> =
+                    reader
+                        .client
+                        .call(KafkaApi::WriteTxnMarkers, version, &request);
                 error = code(response.markers[0].topics[0].partitions[0].error_code);
                 error != ErrorCode::NotLeaderOrFollower
             });
@@ -265,8 +265,8 @@ fn one_request_describes_all_its_ids_and_writes_2000_markers() {
     let request = DescribeTransactionsRequest {
         transactional_ids: names.iter().map(String::as_str).collect(),
     };
-    let body = client.ask(KafkaApi::DescribeTransactions, 0, &request);
-    let described = DescribeTransactionsResponse::decode(&body, 0).unwrap();
+    let described: DescribeTransactionsResponse<'_> =
+        client.call(KafkaApi::DescribeTransactions, 0, &request);
     assert_eq!(described.transaction_states.len(), names.len());
     let request = WriteTxnMarkersRequest {
         markers: vec![WritableTxnMarker {
@@ -277,8 +277,7 @@ fn one_request_describes_all_its_ids_and_writes_2000_markers() {
             ..Default::default()
         }],
     };
-    let body = client.ask(KafkaApi::WriteTxnMarkers, 1, &request);
-    let written = WriteTxnMarkersResponse::decode(&body, 1).unwrap();
+    let written: WriteTxnMarkersResponse<'_> = client.call(KafkaApi::WriteTxnMarkers, 1, &request);
     let last = written.markers[0].topics[0].partitions[1999..].iter();
     let errors: Vec<_> = last.map(|it| code(it.error_code)).collect();
     assert_eq!(errors, [ErrorCode::None, ErrorCode::InvalidRequest]);

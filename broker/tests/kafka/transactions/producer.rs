@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use corelog_protocol::kafka::KafkaApi;
 use corelog_protocol::kafka::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
 use corelog_protocol::kafka::messages::txn_offset_commit::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
@@ -14,7 +15,6 @@ use corelog_protocol::kafka::messages::{
     InitProducerIdResponse, ProduceRequest, ProduceResponse, TxnOffsetCommitRequest,
     TxnOffsetCommitResponse,
 };
-use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 use corelog_protocol::record::{BatchBuilder, ProducerStamp};
 use corelog_protocol::{Compression, ErrorCode, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
@@ -111,8 +111,9 @@ impl Producer {
             producer_epoch: self.epoch,
         };
         let (error, given) = with_retries(|| {
-            let body = self.client.ask(KafkaApi::InitProducerId, version, &request);
-            let response = InitProducerIdResponse::decode(&body, version).unwrap();
+            let response: InitProducerIdResponse =
+                self.client
+                    .call(KafkaApi::InitProducerId, version, &request);
             (code(response.error_code), response)
         });
         if error == ErrorCode::None {
@@ -142,10 +143,9 @@ impl Producer {
             topics: topics.collect(),
         };
         let (_, errors) = with_retries(|| {
-            let body = self
-                .client
-                .ask(KafkaApi::AddPartitionsToTxn, version, &request);
-            let response = AddPartitionsToTxnResponse::decode(&body, version).unwrap();
+            let response: AddPartitionsToTxnResponse<'_> =
+                self.client
+                    .call(KafkaApi::AddPartitionsToTxn, version, &request);
             let topics = response.results_by_topic.iter();
             let errors: Vec<_> = topics
                 .map(|it| code(it.results_by_partition[0].partition_error_code))
@@ -168,10 +168,9 @@ impl Producer {
             group_id: GROUP,
         };
         let ask = || {
-            let body = self
-                .client
-                .ask(KafkaApi::AddOffsetsToTxn, version, &request);
-            let response = AddOffsetsToTxnResponse::decode(&body, version).unwrap();
+            let response: AddOffsetsToTxnResponse =
+                self.client
+                    .call(KafkaApi::AddOffsetsToTxn, version, &request);
             (code(response.error_code), ())
         };
         with_retries(ask).0
@@ -199,8 +198,8 @@ impl Producer {
             ..produce_of(acks, TOPIC, partition, batch)
         };
         with_retries(|| {
-            let body = self.client.ask(KafkaApi::Produce, version, &request);
-            let response = ProduceResponse::decode(&body, version).unwrap();
+            let response: ProduceResponse<'_> =
+                self.client.call(KafkaApi::Produce, version, &request);
             let produced = &response.responses[0].partition_responses[0];
             (code(produced.error_code), produced.base_offset)
         })
@@ -246,8 +245,9 @@ impl Producer {
     pub(super) fn send_offsets(&mut self, request: &TxnOffsetCommitRequest<'_>) -> Vec<ErrorCode> {
         let version = self.versions.offsets;
         let (_, errors) = with_retries(|| {
-            let body = self.client.ask(KafkaApi::TxnOffsetCommit, version, request);
-            let response = TxnOffsetCommitResponse::decode(&body, version).unwrap();
+            let response: TxnOffsetCommitResponse<'_> =
+                self.client
+                    .call(KafkaApi::TxnOffsetCommit, version, request);
             let partitions = response.topics.iter().flat_map(|it| &it.partitions);
             let errors: Vec<_> = partitions.map(|it| code(it.error_code)).collect();
             (errors[0], errors)
@@ -276,8 +276,7 @@ impl Producer {
             committed,
         };
         let (error, next) = with_retries(|| {
-            let body = self.client.ask(KafkaApi::EndTxn, version, &request);
-            let response = EndTxnResponse::decode(&body, version).unwrap();
+            let response: EndTxnResponse = self.client.call(KafkaApi::EndTxn, version, &request);
             (code(response.error_code), response)
         });
         if error == ErrorCode::None && version >= V2.end {

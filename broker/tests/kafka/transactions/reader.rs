@@ -8,7 +8,7 @@ use corelog_protocol::kafka::messages::offset_fetch::{
 use corelog_protocol::kafka::messages::{
     FetchRequest, FetchResponse, OffsetFetchRequest, OffsetFetchResponse, fetch::PartitionData,
 };
-use corelog_protocol::kafka::{KafkaApi, KafkaMessage, Records};
+use corelog_protocol::kafka::{KafkaApi, Records};
 use corelog_protocol::record::{EndMarker, split_batches};
 use corelog_protocol::{ErrorCode, TopicId, TransactionOutcome};
 
@@ -96,8 +96,7 @@ impl Reader {
     }
 
     pub(super) fn fetch_in(&mut self, version: i16, request: &FetchRequest<'_>) -> Read {
-        let body = self.client.ask(KafkaApi::Fetch, version, request);
-        let response = FetchResponse::decode(&body, version).unwrap();
+        let response: FetchResponse<'_> = self.client.call(KafkaApi::Fetch, version, request);
         Read::of(&response.responses[0].partitions[0])
     }
 
@@ -153,8 +152,8 @@ impl Reader {
             require_stable: stable,
         };
         with_retries(|| {
-            let body = self.client.ask(KafkaApi::OffsetFetch, version, &request);
-            let response = OffsetFetchResponse::decode(&body, version).unwrap();
+            let response: OffsetFetchResponse<'_> =
+                self.client.call(KafkaApi::OffsetFetch, version, &request);
             let (error, offset) = match response.groups.get(1) {
                 Some(group) => group.topics.first().map_or((group.error_code, -1), |it| {
                     (

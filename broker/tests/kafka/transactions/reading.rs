@@ -55,8 +55,8 @@ fn committed_readers_end_where_the_first_open_transaction_begins() {
             }],
             ..Default::default()
         };
-        let body = reader.client.ask(KafkaApi::ListOffsets, 7, &request);
-        let listed = ListOffsetsResponse::decode(&body, 7).unwrap();
+        let listed: ListOffsetsResponse<'_> =
+            reader.client.call(KafkaApi::ListOffsets, 7, &request);
         assert_eq!(listed.topics[0].partitions[0].offset, latest);
     }
     open.commit();
@@ -159,8 +159,7 @@ fn a_session_learns_where_the_last_stable_offset_has_moved() {
     producer.write(0, "aborted");
     let mut reader = Reader::new(&broker);
     let mut step = |request: FetchRequest<'_>| {
-        let body = reader.client.ask(KafkaApi::Fetch, FETCH, &request);
-        let response = FetchResponse::decode(&body, FETCH).unwrap();
+        let response: FetchResponse<'_> = reader.client.call(KafkaApi::Fetch, FETCH, &request);
         let reported = response
             .responses
             .first()
