@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use corelog_harness::BrokerProcess;
 
-use crate::harness::{Running, TestBroker, corelog};
+use crate::harness::{Running, TestBroker, assert_rejected, corelog};
 
 fn words(arguments: &str) -> Vec<&str> {
     arguments.split(' ').collect()
@@ -104,9 +104,7 @@ fn mistakes_are_explained_and_change_nothing() {
         ("quota remove --user a", 1, "has no such quota"),
     ] {
         let output = broker.output(&words(arguments));
-        let message = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(code), "{arguments}: {message}");
-        assert!(message.contains(expected), "{arguments}: {message}");
+        assert_rejected(&output, code, expected);
     }
     for kind in ["user", "acl", "quota"] {
         assert_eq!(run(&broker, &format!("{kind} list --format json")), "[]");

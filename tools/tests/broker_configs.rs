@@ -1,6 +1,6 @@
 //! `corelog config` for one broker and for the cluster.
 
-use crate::harness::TestBroker;
+use crate::harness::{TestBroker, assert_rejected};
 
 fn words(arguments: &str) -> Vec<&str> {
     ["config"].into_iter().chain(arguments.split(' ')).collect()
@@ -70,9 +70,7 @@ fn mistakes_are_explained_and_change_nothing() {
         ("get --cluster log.roll.ms", "not set for the cluster"),
     ] {
         let output = broker.output(&words(arguments));
-        let message = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(1), "{arguments}: {message}");
-        assert!(message.contains(expected), "{arguments}: {message}");
+        assert_rejected(&output, 1, expected);
         assert!(output.stdout.is_empty(), "{arguments}");
     }
 }

@@ -17,7 +17,7 @@ use corelog_client::{ClientConfig, Producer};
 use corelog_harness::{broker_binary, holds_in_time, own_host, signal};
 use serde_json::{Value, json};
 
-use crate::harness::{Running, corelog};
+use crate::harness::{Running, assert_rejected, corelog};
 
 /// `corelog cluster start`, in progress.
 struct Cluster {
@@ -68,11 +68,7 @@ impl Cluster {
     #[track_caller]
     fn rejects(&self, arguments: &[&str], words: &str) {
         let output = self.output(arguments);
-        assert_eq!(output.status.code(), Some(1), "{output:?}");
-        assert!(
-            String::from_utf8_lossy(&output.stderr).contains(words),
-            "{output:?}"
-        );
+        assert_rejected(&output, 1, words);
     }
 
     /// Describes the cluster until its brokers are in these states, and it has a controller or

@@ -8,7 +8,7 @@ use std::process::{Output, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::harness::{TestBroker, corelog};
+use crate::harness::{TestBroker, assert_rejected, corelog};
 
 fn recover(directories: &[&Path], options: &[&str], response: &str) -> Output {
     let mut command = corelog(&[&["cluster", "recover"], options].concat());
@@ -23,12 +23,6 @@ fn recover(directories: &[&Path], options: &[&str], response: &str) -> Output {
     // It may have ended without asking.
     let _ = child.stdin.take().unwrap().write_all(response.as_bytes());
     child.wait_with_output().unwrap()
-}
-
-fn assert_rejected(output: &Output, words: &str) {
-    let message = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(1), "{message}");
-    assert!(message.contains(words), "{message}");
 }
 
 /// Copies the files that the command reads.
@@ -51,7 +45,7 @@ fn the_furthest_copy_is_recovered_once_somebody_has_said_yes() {
     broker.run(&["topic", "create", "first"]);
     copy_metadata(&dir, &behind);
     broker.run(&["topic", "create", "second"]);
-    assert_rejected(&recover(&[&dir], &["--yes"], ""), "is in use by process");
+    assert_rejected(&recover(&[&dir], &["--yes"], ""), 1, "is in use by process");
     broker.kill();
 
     let snapshot = || fs::read(dir.join("metadata/snapshot")).unwrap();
@@ -66,16 +60,18 @@ fn the_furthest_copy_is_recovered_once_somebody_has_said_yes() {
     );
     assert_eq!(shown["done"], false);
     for response in ["", "no\n"] {
-        assert_rejected(&recover(&[&dir], &[], response), "nothing was changed");
+        assert_rejected(&recover(&[&dir], &[], response), 1, "nothing was changed");
     }
     assert_rejected(
         &recover(&[root.path()], &["--yes"], ""),
+        1,
         "no `meta.properties`",
     );
     let other = root.path().join("other");
     TestBroker::start(&other).kill();
     assert_rejected(
         &recover(&[&dir, &other], &["--yes"], ""),
+        1,
         "folders of one cluster",
     );
     assert_eq!(snapshot(), before);

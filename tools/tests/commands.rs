@@ -1,19 +1,10 @@
 //! Each command's output and exit code, against a real broker.
 
-use std::process::{Output, Stdio};
+use std::process::Stdio;
 
 use corelog_harness::StandaloneBroker;
-use serde_json::Value;
 
-use crate::harness::{Running, TestBroker, corelog};
-
-fn json(output: &[u8]) -> Value {
-    serde_json::from_slice(output).unwrap()
-}
-
-fn stderr(output: &Output) -> String {
-    String::from_utf8(output.stderr.clone()).unwrap()
-}
+use crate::harness::{Running, TestBroker, assert_rejected, corelog, json, stderr};
 
 fn produce(broker: &TestBroker, arguments: &[&str], input: &str) -> Vec<String> {
     let arguments = [&["produce"], arguments].concat();
@@ -250,8 +241,7 @@ fn a_topic_gets_more_partitions_and_never_fewer() {
     assert_eq!(add("0", &[]).status.code(), Some(2));
     let absent = ["topic", "add-partitions", "absent", "--count", "9"];
     let absent = broker.output(&absent);
-    assert_eq!(absent.status.code(), Some(1));
-    assert!(stderr(&absent).contains("absent: UNKNOWN_TOPIC_OR_PARTITION"));
+    assert_rejected(&absent, 1, "absent: UNKNOWN_TOPIC_OR_PARTITION");
 }
 
 #[test]
@@ -335,15 +325,9 @@ fn settings_are_shown_with_their_source_set_and_unset() {
         "{broker_settings}"
     );
     let absent = broker.output(&["config", "describe", "--topic", "absent"]);
-    assert_eq!(absent.status.code(), Some(1));
-    assert!(stderr(&absent).contains("absent: UNKNOWN_TOPIC_OR_PARTITION"));
+    assert_rejected(&absent, 1, "absent: UNKNOWN_TOPIC_OR_PARTITION");
     let other = broker.output(&["config", "describe", "--broker", "7"]);
-    assert_eq!(other.status.code(), Some(1));
-    let message = stderr(&other);
-    assert!(
-        message.contains("broker 7: INVALID_REQUEST: this is broker 1"),
-        "{message}"
-    );
+    assert_rejected(&other, 1, "broker 7: INVALID_REQUEST: this is broker 1");
 }
 
 #[test]
@@ -404,8 +388,7 @@ fn lines_are_read_from_the_place_asked_for() {
     assert_eq!(consume(&["--from", "@99999999999999"]), "");
     let beyond = ["consume", "orders", "--partition", "1", "--from", "9"];
     let beyond = broker.output(&beyond);
-    assert_eq!(beyond.status.code(), Some(1));
-    assert!(stderr(&beyond).contains("offset 9 is not in the log"));
+    assert_rejected(&beyond, 1, "offset 9 is not in the log");
 }
 
 #[test]
@@ -448,16 +431,10 @@ fn what_does_not_exist_is_named_at_once() {
     let broker = TestBroker::start(dir.path());
     for arguments in [&["produce", "absent"], &["consume", "absent"]] {
         let output = broker.output(arguments);
-        assert_eq!(output.status.code(), Some(1));
-        assert!(
-            stderr(&output).contains("absent: UNKNOWN_TOPIC_OR_PARTITION"),
-            "{}",
-            stderr(&output)
-        );
+        assert_rejected(&output, 1, "absent: UNKNOWN_TOPIC_OR_PARTITION");
     }
     let wrong = broker.output(&["topic", "list", "-X", "linger.ms=5"]);
-    assert_eq!(wrong.status.code(), Some(2));
-    assert!(stderr(&wrong).contains("linger.ms"));
+    assert_rejected(&wrong, 2, "linger.ms");
 }
 
 #[test]
@@ -528,8 +505,7 @@ fn a_setting_that_was_mistyped_gets_a_suggestion() {
         }
     }
     let rejected = broker.output(&["topic", "list", "-X", "client.ids=me"]);
-    assert_eq!(rejected.status.code(), Some(2));
-    assert!(stderr(&rejected).contains("did you mean `client.id`?"));
+    assert_rejected(&rejected, 2, "did you mean `client.id`?");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use corelog_harness::{BrokerProcess, Cluster, holds_in_time, until, unused_address};
 use serde_json::{Value, json};
 
-use crate::harness::corelog;
+use crate::harness::{assert_rejected, corelog};
 
 /// Takes bundles until one meets a condition.
 #[track_caller]
@@ -113,11 +113,7 @@ fn a_node_that_waits_for_its_quorum_is_read_by_http() {
     ] {
         let mut command = corelog(&["debug", "bundle", "-o", file]);
         let output = command.args(connection).current_dir(&dir).output().unwrap();
-        assert_eq!(output.status.code(), Some(1));
-        assert!(
-            String::from_utf8_lossy(&output.stderr).contains(words),
-            "{output:?}"
-        );
+        assert_rejected(&output, 1, words);
     }
     assert_eq!(fs::read(dir.path().join("old")).unwrap(), b"kept");
     assert_eq!(fs::read_dir(&dir).unwrap().count(), 2);

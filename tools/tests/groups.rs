@@ -7,15 +7,7 @@ use std::process::Output;
 use corelog_harness::signal;
 use serde_json::Value;
 
-use crate::harness::{Running, TestBroker};
-
-fn json(output: &[u8]) -> Value {
-    serde_json::from_slice(output).unwrap()
-}
-
-fn stderr(output: &Output) -> String {
-    String::from_utf8(output.stderr.clone()).unwrap()
-}
+use crate::harness::{Running, TestBroker, assert_rejected, json, stderr};
 
 /// A broker with a topic `orders` of two partitions.
 struct Fixture {
@@ -201,8 +193,7 @@ fn a_new_group_begins_at_the_requested_position() {
     let rejected = shop
         .broker
         .output(&[&consume[..], &["--from", "7"]].concat());
-    assert_eq!(rejected.status.code(), Some(2));
-    assert!(stderr(&rejected).contains("reset-offsets billing"));
+    assert_rejected(&rejected, 2, "reset-offsets billing");
     let rejected = shop
         .broker
         .output(&[&consume[..], &["--partition", "0"]].concat());
@@ -210,8 +201,7 @@ fn a_new_group_begins_at_the_requested_position() {
     let absent = shop
         .broker
         .output(&["consume", "absent", "--group", "billing"]);
-    assert_eq!(absent.status.code(), Some(1));
-    assert!(stderr(&absent).contains("absent: UNKNOWN_TOPIC_OR_PARTITION"));
+    assert_rejected(&absent, 1, "absent: UNKNOWN_TOPIC_OR_PARTITION");
 }
 
 #[test]
@@ -322,11 +312,9 @@ fn offsets_of_a_group_with_members_stay_theirs() {
         "{planned}"
     );
     let rejected = shop.group(&[&reset[..], &["--execute"]].concat());
-    assert_eq!(rejected.status.code(), Some(1));
-    assert!(stderr(&rejected).contains("group billing has 1 member"));
+    assert_rejected(&rejected, 1, "group billing has 1 member");
     let rejected = shop.group(&["delete", "billing"]);
-    assert_eq!(rejected.status.code(), Some(1));
-    assert!(stderr(&rejected).contains("group billing: NON_EMPTY_GROUP"));
+    assert_rejected(&rejected, 1, "group billing: NON_EMPTY_GROUP");
     drop(member);
 }
 
@@ -385,9 +373,7 @@ fn what_is_not_there_is_named() {
         ),
     ] {
         let rejected = shop.group(arguments);
-        assert_eq!(rejected.status.code(), Some(1), "{arguments:?}");
-        let message = stderr(&rejected);
-        assert!(message.contains(expected), "{arguments:?}: {message}");
+        assert_rejected(&rejected, 1, expected);
     }
 }
 

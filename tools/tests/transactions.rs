@@ -6,7 +6,7 @@ use corelog_client::{ClientConfig, PartitionIndex, Producer, ProducerRecord};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use crate::harness::{TestBroker, corelog};
+use crate::harness::{TestBroker, assert_rejected, begin_transaction, corelog};
 
 /// A broker with a topic `orders` of two partitions.
 struct Fixture {
@@ -32,24 +32,12 @@ impl Fixture {
     /// A producer that has an open transaction, with its id as a record in each of these
     /// partitions.
     fn begin(&self, id: &str, partitions: &[i32]) -> Producer {
-        let config = ClientConfig::new()
-            .set("bootstrap.servers", self.broker.native())
-            .set("transactional.id", id)
-            .set("transaction.timeout.ms", 600_000);
-        self.runtime.block_on(async {
-            let producer = Producer::new(&config).await.unwrap();
-            producer.begin().unwrap();
-            for &partition in partitions {
-                let record = ProducerRecord::to("orders").partition(PartitionIndex::new(partition));
-                producer
-                    .send(record.value(id))
-                    .await
-                    .unwrap()
-                    .await
-                    .unwrap();
-            }
-            producer
-        })
+        let config = ClientConfig::new().set("bootstrap.servers", self.broker.native());
+        let to =
+            |&partition| ProducerRecord::to("orders").partition(PartitionIndex::new(partition));
+        let records = partitions.iter().map(|it| to(it).value(id));
+        self.runtime
+            .block_on(begin_transaction(config, id, records))
     }
 
     fn commit(&self, id: &str, partitions: &[i32]) {
@@ -90,9 +78,7 @@ impl Fixture {
     #[track_caller]
     fn rejects(&self, line: &str, code: i32, words: &str) {
         let output = self.broker.output(&Vec::from_iter(line.split(' ')));
-        let message = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(code), "{line}: {message}");
-        assert!(message.contains(words), "{line}: {message}");
+        assert_rejected(&output, code, words);
     }
 }
 

@@ -11,7 +11,7 @@ use corelog_client::{
 };
 
 use super::Cluster;
-use crate::harness::corelog;
+use crate::harness::{assert_rejected, corelog};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -171,9 +171,7 @@ fn kafkas_client_properties_log_in() {
     )
     .unwrap();
     let output = cluster.output(&list);
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(2));
-    assert!(error.contains("mean `ssl.truststore.location`"), "{error}");
+    assert_rejected(&output, 2, "mean `ssl.truststore.location`");
 }
 
 #[tokio::test]

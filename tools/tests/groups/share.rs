@@ -4,6 +4,7 @@
 use serde_json::json;
 
 use super::{Fixture, of_partitions, stderr};
+use crate::harness::assert_rejected;
 use crate::harness::console::Console;
 
 /// Has the consumer group `billing`, and the share group `auditors` with two unfinished records.
@@ -30,8 +31,7 @@ fn says(shop: &Fixture, command: &str) -> String {
 #[track_caller]
 fn refuses(shop: &Fixture, command: &str, words: &str) {
     let output = shop.broker.output(&Vec::from_iter(command.split(' ')));
-    assert_eq!(output.status.code(), Some(1));
-    assert!(stderr(&output).contains(words), "{}", stderr(&output));
+    assert_rejected(&output, 1, words);
 }
 
 #[test]

@@ -9,6 +9,7 @@ use std::process::{ChildStdin, Command, Output, Stdio};
 use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
 
+use corelog_client::{ClientConfig, Producer, ProducerRecord};
 use corelog_harness::{KillOnDrop, StandaloneBroker, signal};
 
 /// A broker to run `corelog` against.
@@ -76,6 +77,38 @@ pub(crate) fn corelog(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_corelog"));
     command.args(arguments);
     command
+}
+
+pub(crate) fn stderr(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+pub(crate) fn json(printed: &[u8]) -> serde_json::Value {
+    serde_json::from_slice(printed).unwrap()
+}
+
+/// The command has exited with `code`, and has said `words` on stderr.
+#[track_caller]
+pub(crate) fn assert_rejected(output: &Output, code: i32, words: &str) {
+    assert_eq!(output.status.code(), Some(code), "{output:?}");
+    assert!(stderr(output).contains(words), "no `{words}` in {output:?}");
+}
+
+/// Opens a transaction that has these records, and that does not time out during a test.
+pub(crate) async fn begin_transaction<'a>(
+    config: ClientConfig,
+    id: &str,
+    records: impl IntoIterator<Item = ProducerRecord<'a>>,
+) -> Producer {
+    let config = config
+        .set("transactional.id", id)
+        .set("transaction.timeout.ms", 600_000);
+    let producer = Producer::new(&config).await.unwrap();
+    producer.begin().unwrap();
+    for record in records {
+        producer.send(record).await.unwrap().await.unwrap();
+    }
+    producer
 }
 
 /// Drains a pipe into a channel of lines.

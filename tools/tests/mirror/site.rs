@@ -10,7 +10,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use crate::harness::{Running, corelog};
+use crate::harness::{Running, begin_transaction, corelog};
 
 pub(super) struct Site {
     pub(super) runtime: Runtime,
@@ -152,22 +152,9 @@ impl Site {
 
     /// Opens a transaction that has its id as a record in `orders-0`.
     pub(super) fn begin(&self, id: &str) -> Producer {
-        let config = self
-            .config()
-            .set("transactional.id", id)
-            .set("transaction.timeout.ms", 600_000);
-        self.runtime.block_on(async {
-            let producer = Producer::new(&config).await.unwrap();
-            producer.begin().unwrap();
-            let record = ProducerRecord::to("orders").partition(PartitionIndex::ZERO);
-            producer
-                .send(record.value(id))
-                .await
-                .unwrap()
-                .await
-                .unwrap();
-            producer
-        })
+        let record = ProducerRecord::to("orders").partition(PartitionIndex::ZERO);
+        self.runtime
+            .block_on(begin_transaction(self.config(), id, [record.value(id)]))
     }
 
     /// Here and below, the offset is that of `orders-0`.

@@ -9,7 +9,7 @@ use corelog_client::{
 use corelog_harness::until;
 
 use super::site::*;
-use crate::harness::{Running, corelog};
+use crate::harness::{Running, begin_transaction, corelog};
 
 fn as_source(source: &Site) -> String {
     format!("--source={}", source.cluster.broker(1).kafka())
@@ -32,19 +32,10 @@ fn until_copied(site: &Site, topics: &str, end: u32) {
 
 /// Leaves a transaction with one record open.
 fn begin(site: &Site, topic: &str, number: u32) -> Producer {
-    let config = site
-        .config()
-        .set("transactional.id", format!("{topic}-{number}"))
-        .set("transaction.timeout.ms", 600_000);
-    site.runtime.block_on(async {
-        let (producer, value) = (Producer::new(&config).await.unwrap(), value_of(number));
-        producer.begin().unwrap();
-        let sent = producer
-            .send(ProducerRecord::to(topic).value(value.as_str()))
-            .await;
-        sent.unwrap().await.unwrap();
-        producer
-    })
+    let (id, value) = (format!("{topic}-{number}"), value_of(number));
+    let record = ProducerRecord::to(topic).value(value.as_str());
+    site.runtime
+        .block_on(begin_transaction(site.config(), &id, [record]))
 }
 
 /// Follows `advice`, and returns the records that it has saved.

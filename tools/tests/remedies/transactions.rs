@@ -7,22 +7,14 @@ use corelog_client::{Producer, ProducerRecord};
 
 use super::damaged_logs::with_extension;
 use super::site::*;
+use crate::harness::begin_transaction;
 use crate::harness::console::Console;
 
 pub(super) fn begin(site: &Site, id: &str, number: u32) -> Producer {
-    let config = site
-        .config()
-        .set("transactional.id", id)
-        .set("transaction.timeout.ms", 600_000);
-    site.runtime.block_on(async {
-        let (producer, value) = (Producer::new(&config).await.unwrap(), value_of(number));
-        producer.begin().unwrap();
-        let sent = producer
-            .send(ProducerRecord::to("orders").value(value.as_str()))
-            .await;
-        sent.unwrap().await.unwrap();
-        producer
-    })
+    let value = value_of(number);
+    let record = ProducerRecord::to("orders").value(value.as_str());
+    site.runtime
+        .block_on(begin_transaction(site.config(), id, [record]))
 }
 
 /// Scenario: the only replica of the coordinators' state is lost with its broker.
