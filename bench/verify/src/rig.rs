@@ -9,6 +9,8 @@ use corelog_testbed::payload::Epoch;
 use corelog_testbed::progress::Progress;
 use corelog_testbed::scratch::Scratch;
 use tokio::runtime::{Builder, Runtime};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::Mutex;
 
 use crate::VerifyPlan;
 use crate::cluster::{Cluster, ClusterPlan};
@@ -22,6 +24,8 @@ pub(crate) struct Rig<'a> {
     pub(crate) servers: String,
     /// `None` with `--brokers`.
     pub(crate) cluster: Option<Cluster>,
+    /// SIGUSR1, which ends a load of records. It is caught from before the brokers start.
+    pub(crate) enough: Mutex<Signal>,
 }
 
 /// Starts brokers with these further `settings`, unless `--brokers` names some, and runs `verify`.
@@ -32,15 +36,21 @@ pub(crate) fn run<R: Report>(
     settings: &str,
     verify: impl AsyncFnOnce(&Rig<'_>) -> Result<R>,
 ) -> Result<R> {
-    let mut rig = Rig {
-        plan,
-        epoch: Epoch::now(),
-        progress: Progress::start(plan.duration + plan.duration / 10),
-        servers: plan.brokers.clone().unwrap_or_default(),
-        cluster: None,
+    // Must be called in the runtime.
+    let new_rig = || {
+        anyhow::Ok(Rig {
+            plan,
+            epoch: Epoch::now(),
+            progress: Progress::start(plan.duration + plan.duration / 10),
+            servers: plan.brokers.clone().unwrap_or_default(),
+            cluster: None,
+            enough: Mutex::new(
+                signal(SignalKind::user_defined1()).context("cannot watch for SIGUSR1")?,
+            ),
+        })
     };
     if plan.brokers.is_some() {
-        return runtime(plan)?.block_on(verify(&rig));
+        return runtime(plan)?.block_on(async { verify(&new_rig()?).await });
     }
     let scratch = Scratch::create(&plan.data_dir)?;
     interrupt::remove_at_exit(scratch.path());
@@ -48,6 +58,7 @@ pub(crate) fn run<R: Report>(
     let of_cluster = of_cluster.unwrap_or_else(|| ClusterPlan::of_one(plan));
     let place = (scratch.path(), Cluster::prepare(&of_cluster)?);
     let report = runtime(plan)?.block_on(async move {
+        let mut rig = new_rig()?;
         let cluster = Cluster::start((plan, of_cluster), place, settings, rig.epoch).await?;
         rig.servers = cluster.servers().to_owned();
         rig.cluster = Some(cluster);

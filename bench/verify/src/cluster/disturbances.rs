@@ -34,8 +34,8 @@ const KILLS_FOR_ALL: u32 = 10;
 const ASKING: Duration = Duration::from_millis(500);
 
 impl Cluster {
-    /// Disturbs until `until` completes, and until each kind has happened once: of restarts, one for
-    /// each broker.
+    /// Disturbs until `until` completes. With several brokers, it goes on until each kind has happened
+    /// once: of restarts, one for each broker.
     pub(crate) async fn disturb<W>(
         &self,
         run: &Run<W>,
@@ -68,6 +68,7 @@ impl Cluster {
     ) -> Result<()> {
         let random = &mut StdRng::seed_from_u64(self.seed ^ (kind as u64 + 1) << 32);
         let least = match kind {
+            _ if self.nodes.len() == 1 => 0,
             Disturbance::Restart => self.nodes.len(),
             _ => 1,
         };

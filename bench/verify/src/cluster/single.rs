@@ -11,7 +11,7 @@ use super::{Cluster, Disturbance};
 use crate::run::Run;
 use crate::waiting;
 
-/// How long the broker may acknowledge nothing after a start.
+/// How long the broker may acknowledge nothing after a kill, its startup included.
 const RECOVERY: Duration = Duration::from_secs(60);
 /// Timeout for a clean shutdown.
 const STOPPING: Duration = Duration::from_secs(30);
@@ -45,10 +45,10 @@ impl Cluster {
 
     /// Kills the broker once it has acknowledged something, and waits until it does so again.
     pub(super) async fn kill_one<W>(&self, run: &Run<W>) -> Result<()> {
-        await_acknowledgement(run, 0).await?;
+        await_acknowledgement(run, 0, Instant::now()).await?;
         let killed = Instant::now();
         self.kill_and_restart_one().await?;
-        await_acknowledgement(run, run.acknowledged.load(Ordering::Relaxed)).await?;
+        await_acknowledgement(run, run.acknowledged.load(Ordering::Relaxed), killed).await?;
         if !run.is_over() {
             self.diary().recoveries.push(killed.elapsed());
         }
@@ -73,11 +73,12 @@ impl Cluster {
 }
 
 /// Also returns if the load has ended.
-async fn await_acknowledgement<W>(run: &Run<W>, before: u64) -> Result<()> {
+async fn await_acknowledgement<W>(run: &Run<W>, before: u64, since: Instant) -> Result<()> {
     let is_done = || run.acknowledged.load(Ordering::Relaxed) > before || run.is_over();
+    let left = RECOVERY.checked_sub(since.elapsed());
     ensure!(
-        waiting::until(RECOVERY, is_done).await,
-        "the broker has acknowledged nothing for {} s after its start",
+        left.is_some() && waiting::until(left.unwrap_or_default(), is_done).await,
+        "the broker has acknowledged nothing for {} s",
         RECOVERY.as_secs()
     );
     Ok(())

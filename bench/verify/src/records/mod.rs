@@ -11,7 +11,6 @@ use anyhow::{Context, Result};
 use corelog_client::{ClientConfig, Consumer, ConsumerRecord};
 use corelog_testbed::leftovers;
 use corelog_testbed::security::client_config;
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::faults::FaultKind;
 use crate::history::{History, Moment, RecordId, Stream};
@@ -69,7 +68,7 @@ impl Run {
     /// Produces and disturbs for the run's duration, or until SIGUSR1. Returns the final end offsets.
     pub(crate) async fn load(self: &Arc<Self>, rig: &Rig<'_>) -> Result<Vec<usize>> {
         let (duration, began) = (self.plan.duration, Instant::now());
-        let mut enough = signal(SignalKind::user_defined1()).context("cannot watch for SIGUSR1")?;
+        let mut enough = rig.enough.lock().await;
         let progress = &rig.progress;
         progress.step("producing, consuming and disturbing", duration);
         let producing = producers::start(self).await?;

@@ -40,7 +40,6 @@ use anyhow::{Context, Result};
 use corelog_client::ClientConfig;
 use corelog_testbed::payload::{Payloads, Stamp};
 use corelog_testbed::security::client_config;
-use futures_util::FutureExt;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::task::JoinSet;
@@ -163,12 +162,23 @@ async fn verify(rig: &Rig<'_>, cluster: &Cluster, run: &Arc<Run>) -> Result<Opti
     if plan.is_tiered() {
         ending_with_load.spawn(reader::read_old_records(Arc::clone(run)));
     }
-    let loading = run.sleep_unless_over(plan.duration).map(Ok);
-    cluster.disturb(run, loading).await?;
-    run.events().recoveries = cluster.recoveries();
     // The load goes on until all required scenarios have occurred.
-    let is_covered = || run.is_over() || report::not_tested(run).is_empty();
-    waiting::until(PROGRESS_TIMEOUT, is_covered).await;
+    let is_covered = || {
+        run.events().recoveries = cluster.recoveries();
+        run.is_over() || report::not_tested(run).is_empty()
+    };
+    let loading = async {
+        run.sleep_unless_over(plan.duration).await;
+        // For a single broker, one of the scenarios is a kill.
+        if plan.cluster.is_none() {
+            waiting::until(PROGRESS_TIMEOUT, is_covered).await;
+        }
+        Ok(())
+    };
+    cluster.disturb(run, loading).await?;
+    if plan.cluster.is_some() {
+        waiting::until(PROGRESS_TIMEOUT, is_covered).await;
+    }
     run.end_load();
     ensure_not_interrupted()?;
 

@@ -12,7 +12,7 @@ use crate::plan::{Part, Slice};
 use crate::results::Activity;
 
 impl Suite<'_> {
-    /// Adds the result to `figures` and returns its records per second; `None` if interrupted.
+    /// Adds the result to the report and returns its records per second; `None` if interrupted.
     pub(super) fn measure_sustained(&mut self, part: &Part) -> Result<Option<f64>> {
         let part = &Part {
             warm_up: Duration::ZERO,
