@@ -291,6 +291,21 @@ async fn a_restore_creates_topics_and_offsets_and_can_be_repeated() {
     assert!(refusal(all(&[]), 1).contains("--as"));
 }
 
+#[tokio::test]
+async fn a_share_group_that_has_kept_a_deleted_topics_name_gets_its_offsets_back() {
+    let (store, dir) = (OldStore::new(), tempfile::tempdir().unwrap());
+    let (url, broker) = (store.url(), TestBroker::start(dir.path()));
+    let arguments = ["--topic=orders", "--replication-factor=1"];
+    json_of(restore(&broker, &url, &arguments), 0);
+    broker.run(&["topic", "delete", "orders"]);
+    json_of(restore(&broker, &url, &arguments), 0);
+    let config = ClientConfig::new().set("bootstrap.servers", broker.native());
+    let admin = Admin::new(&config).await.unwrap();
+    let workers = admin.describe_share_group("workers").await.unwrap();
+    let partition = TopicPartition::new("orders", FIRST);
+    assert_eq!(workers.offsets[&partition].start_offset, Offset::new(2));
+}
+
 #[test]
 fn a_gap_is_restored_only_once_a_side_is_chosen() {
     let (store, dir) = (OldStore::new(), tempfile::tempdir().unwrap());

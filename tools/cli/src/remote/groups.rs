@@ -85,7 +85,7 @@ impl Commits {
             (
                 group,
                 old,
-                commit_group(admin, group, commits, asks, is_dry_run).await,
+                commit_group(admin, group, commits, asks, is_new, is_dry_run).await,
             )
         });
         let mut commits = commits.buffered(GROUPS_AT_ONCE);
@@ -165,6 +165,7 @@ async fn commit_group<'a>(
     group: &str,
     mut commits: Vec<GroupCommit<'a>>,
     asks: bool,
+    is_new_topic: bool,
     is_dry_run: bool,
 ) -> Result<(Group, Vec<(GroupCommit<'a>, Offset)>), AdminError> {
     let (all, partition) = (commits.len(), |it: &GroupCommit<'_>| {
@@ -173,7 +174,11 @@ async fn commit_group<'a>(
     let mut differing = Vec::new();
     let is_share_group = commits.iter().any(|it| it.is_share_group);
     if asks {
-        let present = present_offsets(admin, group, is_share_group).await?;
+        let mut present = present_offsets(admin, group, is_share_group).await?;
+        // A share group that has the topic's name from before shows this start by itself.
+        if is_share_group && is_new_topic {
+            present.retain(|_, start| *start > Offset::ZERO);
+        }
         for it in commits.extract_if(.., |it| present.contains_key(&partition(it))) {
             let offset = present[&partition(&it)];
             differing.extend((offset != it.offset).then_some((it, offset)));

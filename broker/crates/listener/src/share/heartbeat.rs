@@ -25,7 +25,7 @@ pub(crate) async fn heartbeat(
         Ok(checked) => checked,
         Err(rejection) => return (Err(rejection), None),
     };
-    let names_topics = heartbeat.subscribed_topic_names.is_some();
+    let member_id = heartbeat.member_id.clone();
     let command = Command::Share(ShareCommand::Heartbeat(heartbeat));
     let (result, hint) = call_coordinator(access, group.clone(), command).await;
     let mut reply = match result {
@@ -35,7 +35,7 @@ pub(crate) async fn heartbeat(
     };
     let router = access.router();
     let started = router
-        .start_share_partitions(group, &mut reply, names_topics)
+        .start_share_partitions(group, member_id, &mut reply)
         .await;
     (started.map(|()| reply), hint)
 }

@@ -5,13 +5,14 @@
 
 use std::time::Duration;
 
-use corelog_coordinator::group::coordinator::Command;
+use corelog_coordinator::group::coordinator::{Command, Response};
 use corelog_coordinator::group::share::{
-    LatestStart, ShareCommand, ShareHeartbeatReply, UnstartedPartition,
+    ShareCommand, ShareHeartbeatReply, ShareResponse, UnstartedPartition,
 };
-use corelog_protocol::ErrorCode;
+use corelog_metadata::MetadataImage;
+use corelog_protocol::{ErrorCode, LeaderEpoch, Offset};
 use corelog_runtime::{Instant, now, sleep};
-use corelog_types::{ApiError, GroupId};
+use corelog_types::{ApiError, GroupId, MemberId, TopicPartition};
 use futures_util::future::LocalBoxFuture;
 
 use super::metrics::Warning;
@@ -22,35 +23,36 @@ const MAX_WAIT: Duration = Duration::from_secs(2);
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 impl Router {
-    /// Must precede the response to a heartbeat. `names_topics` is true if that had a subscription.
+    /// Must precede the response to a heartbeat.
     ///
     /// # Errors
-    /// The start of a new subscription was not stored, so the heartbeat must fail. Any other start is
-    /// tried again at the next heartbeat.
+    /// The subscription's start is not stored, so the heartbeat must fail. The offset of a partition
+    /// that is stored as offline is looked up again at the next heartbeat.
     pub fn start_share_partitions<'a>(
         &'a self,
         group: GroupId,
+        member_id: MemberId,
         reply: &'a mut ShareHeartbeatReply,
-        names_topics: bool,
     ) -> LocalBoxFuture<'a, Result<(), ApiError>> {
         Box::pin(async move {
-            let mut partitions = std::mem::take(&mut reply.unstarted);
-            if partitions.is_empty() {
+            let mut unstarted = std::mem::take(&mut reply.unstarted);
+            if unstarted.is_empty() {
                 return Ok(());
             }
-            let is_new = partitions.iter().any(|it| it.start.is_none());
+            let (is_new, partitions) = (unstarted.has_unstored(), &mut unstarted.partitions);
             let deadline = now() + MAX_WAIT;
-            while self.look_up_starts(&group, &mut partitions, deadline).await && is_new {
+            while self.look_up_starts(&group, partitions, deadline).await && is_new {
                 sleep(RETRY_BACKOFF).await;
             }
-            let is_complete = partitions.iter().all(|it| it.start.is_some());
-            let command = Command::Share(ShareCommand::Start(partitions));
+            let command = Command::Share(ShareCommand::Start(member_id, unstarted));
             match self.group(group, command, Duration::ZERO).await.result {
-                Ok(_) if !is_complete && names_topics => Err(ApiError::new(
-                    ErrorCode::CoordinatorLoadInProgress,
-                    "a partition's leader has not told where its log ends: try again",
-                )),
-                Err(error) if is_new && names_topics => Err(error),
+                Ok(Response::Share(ShareResponse::Started { is_complete: false })) => {
+                    Err(ApiError::new(
+                        ErrorCode::CoordinatorLoadInProgress,
+                        "a partition's leader has not told where its log ends: try again",
+                    ))
+                }
+                Err(error) if is_new => Err(error),
                 _ => Ok(()),
             }
         })
@@ -63,29 +65,37 @@ impl Router {
         partitions: &mut [UnstartedPartition],
         deadline: Instant,
     ) -> bool {
-        let unknown = partitions.iter_mut().filter_map(|it| match it.start {
-            None => Some(((it.partition, None), &mut it.start)),
-            Some(LatestStart::EndOf(epoch)) => Some(((it.partition, Some(epoch)), &mut it.start)),
-            Some(LatestStart::At(..)) => None,
-        });
-        let (queries, starts): (Vec<_>, Vec<_>) = unknown.unzip();
         // Taken first, so that a leader which is elected meanwhile has a later epoch.
         let image = self.image();
-        let logs = self.log_offsets_within(queries.clone(), deadline.duration_since(now()));
+        let (mut queries, mut unknown) = (Vec::new(), Vec::new());
+        for it in partitions.iter_mut().filter(|it| it.start.is_none()) {
+            match it
+                .offline_in
+                .map(|epoch| epoch_before(&image, it.partition, epoch))
+            {
+                Some(None) => it.start = Some((Offset::ZERO, None)),
+                before => {
+                    queries.push((it.partition, before.flatten()));
+                    unknown.push(it);
+                }
+            }
+        }
+        let logs = self.log_offsets_within(queries, deadline.duration_since(now()));
         let logs = logs.await;
         let (has_time, mut asks_again) = (now() + RETRY_BACKOFF < deadline, false);
-        for (((id, _), start), log) in queries.into_iter().zip(starts).zip(logs) {
+        for (it, log) in unknown.into_iter().zip(logs) {
+            let id = it.partition;
             match (log, image.partition(id.topic_id, id.partition)) {
                 (Ok(log), _) => {
-                    let end = log.epoch_end.unwrap_or(log.end);
-                    *start = Some(LatestStart::At(end, Some(log.leader_epoch)));
+                    let offset = it.offline_in.map_or(Some(log.end), |_| log.epoch_end);
+                    it.start = offset.map(|offset| (offset, Some(log.leader_epoch)));
                 }
                 (Err(error), Some((_, state))) => {
-                    // A leader that is only silent may take records in this very epoch.
+                    // A leader that is only silent may have many earlier records in this epoch.
                     let is_served = self.shard.leader_of(&image, id).is_some()
                         && error.code != ErrorCode::KafkaStorageError;
                     if !is_served {
-                        start.get_or_insert(LatestStart::EndOf(state.leader_epoch));
+                        it.offline_in.get_or_insert(state.leader_epoch);
                     }
                     if is_served && has_time {
                         asks_again = true;
@@ -104,4 +114,18 @@ impl Router {
         }
         asks_again
     }
+}
+
+/// The epoch that ends where `epoch` begins, or `None` if the partition has had none. The epochs
+/// before a mirror's first are its source's, and end only at the promotion.
+fn epoch_before(
+    image: &MetadataImage,
+    id: TopicPartition,
+    epoch: LeaderEpoch,
+) -> Option<LeaderEpoch> {
+    let mirror = image
+        .topic_by_id(id.topic_id)
+        .and_then(|it| it.mirror.as_ref());
+    let first = mirror.map_or(LeaderEpoch::ZERO, |it| it.epochs.first);
+    (epoch > first).then(|| LeaderEpoch::new(epoch.get() - 1))
 }

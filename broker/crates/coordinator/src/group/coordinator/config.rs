@@ -1,10 +1,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_config::{BrokerConfig, ByteSize, ShareGroupRules};
+use corelog_config::{BrokerConfig, ByteSize, ShareGroupConfig, ShareGroupRules};
+use corelog_types::GroupId;
 
 use crate::group::classic::ClassicConfig;
-use crate::group::consumer::ConsumerGroupConfig;
+use crate::group::consumer::{ConsumerGroupConfig, Topics};
 
 /// The settings of coordinators, under Kafka's keys where Kafka has them.
 #[derive(Clone, PartialEq, Debug)]
@@ -29,6 +30,15 @@ pub struct CoordinatorConfig {
     pub pending_offsets_max: usize,
     /// `connections.max.idle.ms`: how long an abandoned connection may still deliver a request.
     pub connections_max_idle: Duration,
+}
+
+impl CoordinatorConfig {
+    pub(super) fn of_share_group(&self, group_id: &GroupId, topics: &Topics) -> ShareGroupConfig {
+        match topics.settings_of(group_id) {
+            Some(settings) => self.share.of_group(settings),
+            None => self.share.defaults.clone(),
+        }
+    }
 }
 
 impl Default for CoordinatorConfig {

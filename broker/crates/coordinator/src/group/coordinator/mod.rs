@@ -20,6 +20,7 @@
 //! | `offsets` | one group's committed offsets |
 //! | `share` | the commands for a share group |
 //! | `share_budget` | the memory of share groups |
+//! | `share_starts` | where a share group starts |
 //! | `expiry` | offset expiration |
 //! | `pending` | offsets of open transactions |
 //! | `records` | conversion to and from Kafka's records |
@@ -39,6 +40,7 @@ mod pending;
 mod records;
 mod share;
 mod share_budget;
+mod share_starts;
 #[cfg(test)]
 mod tests;
 
@@ -378,9 +380,8 @@ impl Coordinator {
                 return;
             };
             let group_id = group_id.clone();
-            let offsets = &mut group.offsets;
             let mut is_complete =
-                offsets.delete_stale_topics(&group_id, context.topics, remaining, records);
+                group.delete_stale_offsets(&group_id, context, &self.config, remaining, records);
             if pass.expires {
                 let remaining = RECORDS_PER_TICK.saturating_sub(records.len());
                 is_complete &= group.expire(&group_id, context, &self.config, remaining, records);

@@ -127,6 +127,11 @@ impl Offsets {
         known.map_or(0, |it| it.partitions.len())
     }
 
+    /// Includes those of deleted topics.
+    pub(super) fn topic_names(&self) -> impl Iterator<Item = &str> {
+        self.by_topic.keys().map(String::as_str)
+    }
+
     pub(super) fn topic_count(&self) -> usize {
         self.by_topic.len()
     }
@@ -375,15 +380,8 @@ impl Offsets {
         offsets.len()
     }
 
-    /// Deletes up to `most` offsets of deleted or recreated topics. Returns false if more may
-    /// remain.
-    pub(super) fn delete_stale_topics(
-        &mut self,
-        group_id: &GroupId,
-        topics: &Topics,
-        most: usize,
-        records: &mut Vec<GroupRecord>,
-    ) -> bool {
+    /// The names whose offsets belong to no existing topic. Gives replayed offsets their topic's id.
+    pub(super) fn stale_topics(&mut self, topics: &Topics) -> BTreeSet<String> {
         let mut gone = BTreeSet::new();
         for (name, known) in &mut self.by_topic {
             let topic = topics.get(name);
@@ -393,10 +391,7 @@ impl Offsets {
                 known.topic_id = Some(topic.id);
             }
         }
-        if gone.is_empty() {
-            return true;
-        }
-        self.delete_topics(group_id, |topic| gone.contains(topic), most, records)
+        gone
     }
 
     /// Returns the requested offsets in request order, or all if `asked` is `None`. Offsets of

@@ -1,21 +1,19 @@
 //! The commands for a share group. Each of its share-partitions is stored as a committed offset.
 
-use std::collections::BTreeSet;
-
 use corelog_collections::DynSort;
-use corelog_config::{ShareGroupConfig, ShareOffsetReset};
+use corelog_config::ShareGroupConfig;
 use corelog_protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 use corelog_types::TopicPartition;
 
 use super::group::{Group, GroupContext, Members, max_tombstones_per_batch};
 use super::offsets::Offsets;
 use super::share_budget::FreeMemory;
+use super::share_starts::{initial_partitions, is_latest, offline_epoch, start, unstarted};
 use super::{Command, Commit, Coordinator, OffsetAndMetadata, Response};
 use crate::group::consumer::Topics;
 use crate::group::share::{
-    AllShareOffsets, LatestStart, LoadState, LoadedState, MemberLimits, ShareCommand, ShareError,
-    ShareGroup, ShareGroupRecord, ShareGroupState, ShareOffset, ShareResponse, StateMetadata,
-    UnstartedPartition, WriteState,
+    AllShareOffsets, LoadState, LoadedState, MemberLimits, ShareCommand, ShareError, ShareGroup,
+    ShareGroupRecord, ShareOffset, ShareResponse, StateMetadata, WriteState,
 };
 use crate::share::{EpochHistory, StoredState, UnreadableState};
 
@@ -144,37 +142,25 @@ fn execute(
                 free_bytes: free.member_bytes,
             };
             let member_id = heartbeat.member_id.clone();
-            let is_latest = config.auto_offset_reset == ShareOffsetReset::Latest;
-            // Found first, because the heartbeat makes the member forget which topics are new.
-            let named = heartbeat.subscribed_topic_names.as_deref();
-            let names = named.unwrap_or_else(|| group.subscription_of(&member_id));
-            let names = if is_latest { names } else { &[] };
-            let unstarted = unstarted_partitions(group, offsets, names, scope);
             let mut reply = group.heartbeat(heartbeat, &limits, now, topics)?;
-            if !is_latest {
-                group.pending_starts.clear();
-            } else if !group.subscription_of(&member_id).is_empty() {
-                let known = unstarted
-                    .iter()
-                    .filter_map(|it| Some((it.partition, it.start?)));
-                group.pending_starts.extend(known);
-                reply.unstarted = unstarted;
+            if let Some(names) = group.subscription_of(&member_id) {
+                reply.unstarted = unstarted(offsets, names, scope);
             }
             ShareResponse::Heartbeat(reply)
         }
-        ShareCommand::Start(partitions) => {
-            start(group, offsets, &partitions, scope)?;
-            ShareResponse::Started
+        ShareCommand::Start(member_id, found) => {
+            // The member has left meanwhile, and the offsets may have been deleted on purpose. Or
+            // the coordinator has loaded its state again, and the member must join again.
+            let names = group
+                .subscription_of(&member_id)
+                .ok_or(ShareError::AwaitsStart)?;
+            start(offsets, found, scope)?;
+            // The topics may have changed since the heartbeat, or not all have fit in one batch.
+            let is_complete = !unstarted(offsets, names, scope).has_unstored();
+            ShareResponse::Started { is_complete }
         }
         ShareCommand::Describe => ShareResponse::Described(group.describe()),
-        ShareCommand::Load(request) => {
-            let pending = group.pending_starts.get(&request.partition).copied();
-            let response = load(offsets, &request, pending, is_memory_low, scope)?;
-            if let ShareResponse::Loaded(_) = response {
-                group.pending_starts.remove(&request.partition);
-            }
-            response
-        }
+        ShareCommand::Load(request) => load(offsets, &request, is_memory_low, scope)?,
         ShareCommand::Write(request) => {
             write(offsets, &request, scope)?;
             ShareResponse::Written { is_memory_low }
@@ -202,81 +188,20 @@ fn execute(
                 return Err(ShareError::NoOffsets(topic));
             }
             delete_offsets(offsets, Some(&topic), scope);
-            let pending = &mut group.pending_starts;
-            pending.retain(|it, _| topic_name(*it, topics).is_ok_and(|name| name != topic));
             let is_complete = !offsets.has_topic(&topic);
             ShareResponse::OffsetsDeleted { is_complete }
         }
     })
 }
 
-fn config_of(scope: &GroupContext<'_>) -> ShareGroupConfig {
-    match scope.context.topics.settings_of(scope.group_id) {
-        Some(settings) => scope.config.share.of_group(settings),
-        None => scope.config.share.defaults.clone(),
-    }
+pub(super) fn config_of(scope: &GroupContext<'_>) -> ShareGroupConfig {
+    scope
+        .config
+        .of_share_group(scope.group_id, scope.context.topics)
 }
 
 fn check_empty(group: &ShareGroup, scope: &GroupContext<'_>) -> Result<(), ShareError> {
     group.check_empty(config_of(scope).heartbeat_interval, scope.context.now)
-}
-
-/// The partitions of the named topics whose start depends on when it is looked up, as many as fit in
-/// one batch.
-fn unstarted_partitions(
-    group: &ShareGroup,
-    offsets: &Offsets,
-    names: &[String],
-    scope: &GroupContext<'_>,
-) -> Vec<UnstartedPartition> {
-    let (topics, mut unstarted) = (scope.context.topics, Vec::new());
-    let (most, mut seen) = (max_tombstones_per_batch(scope.group_id), BTreeSet::new());
-    for (name, topic) in names.iter().filter_map(|it| Some((it, topics.get(it)?))) {
-        let stored = offsets.count_of_topic(name, topic.id);
-        if stored >= topic.partitions as usize || !seen.insert(topic.id) {
-            continue;
-        }
-        // All records of a topic that was created after the subscription follow it.
-        let is_new = stored == 0 && group.predates(name, topic.id);
-        let first_record = is_new.then_some(LatestStart::At(Offset::ZERO, None));
-        let count = initial_partitions(offsets, name, topics).min(topic.partitions);
-        let partitions = (0..count).map(|index| TopicPartition {
-            topic_id: topic.id,
-            partition: PartitionIndex::new(index),
-        });
-        let partitions = partitions.filter(|it| offsets.get(name, *it).is_none());
-        unstarted.extend(partitions.take(most - unstarted.len()).map(|partition| {
-            let start = first_record.or(group.pending_starts.get(&partition).copied());
-            UnstartedPartition { partition, start }
-        }));
-    }
-    unstarted
-}
-
-/// Stores the starts that are known, and remembers the epochs of the others.
-fn start(
-    group: &mut ShareGroup,
-    offsets: &mut Offsets,
-    partitions: &[UnstartedPartition],
-    scope: &mut GroupContext<'_>,
-) -> Result<(), ShareError> {
-    // The members have left meanwhile, and the offsets may have been deleted on purpose. Or the
-    // coordinator has loaded its state again, and the member must join again.
-    if group.state() == ShareGroupState::Empty {
-        return Err(ShareError::AwaitsStart);
-    }
-    for &UnstartedPartition { partition, start } in partitions {
-        let name = topic_name(partition, scope.context.topics);
-        match start.filter(|_| name.is_ok_and(|it| offsets.get(it, partition).is_none())) {
-            Some(LatestStart::At(offset, epoch)) => {
-                store_start(offsets, partition, offset, epoch, scope)?;
-                group.pending_starts.remove(&partition);
-            }
-            Some(start) => _ = group.pending_starts.entry(partition).or_insert(start),
-            None => {}
-        }
-    }
-    Ok(())
 }
 
 /// Keeps the epoch of the last write, because the new leader has yet to compare the state with its
@@ -284,7 +209,6 @@ fn start(
 fn load(
     offsets: &mut Offsets,
     request: &LoadState,
-    pending: Option<LatestStart>,
     is_memory_low: bool,
     scope: &mut GroupContext<'_>,
 ) -> Result<ShareResponse, ShareError> {
@@ -299,17 +223,16 @@ fn load(
             committed.leader_epoch,
             StateMetadata::parse(&committed.metadata)?,
         ),
-        None => match (pending, request.initial_offset) {
+        None => match request.initial_offset {
             _ if is_added => (Offset::ZERO, Some(request.leader_epoch), None),
-            (Some(LatestStart::At(offset, epoch)), _) => (offset, epoch, None),
-            // The next heartbeat finds the end of that epoch.
-            (Some(LatestStart::EndOf(epoch)), _) if epoch < request.leader_epoch => {
-                return Err(ShareError::AwaitsStart);
-            }
-            (_, Some(offset)) => (offset, Some(request.leader_epoch), None),
-            (_, None) => return Ok(ShareResponse::NeedsInitialOffset),
+            Some(offset) => (offset, Some(request.leader_epoch), None),
+            None => return Ok(ShareResponse::NeedsInitialOffset),
         },
     };
+    // The next heartbeat finds where the partition went offline.
+    if stored.and_then(StateMetadata::offline_in).is_some() && is_latest(&config_of(scope)) {
+        return Err(ShareError::AwaitsStart);
+    }
     let metadata = StateMetadata::after_load(stored, request)?;
     let text = StateMetadata::encode(Some(metadata), count);
     let runs = metadata.runs.to_owned();
@@ -342,17 +265,8 @@ fn write(
     store(offsets, partition, start, written_in, text, scope)
 }
 
-/// The partition count that all of the group's offsets of the topic record, or else today's.
-fn initial_partitions(offsets: &Offsets, name: &str, topics: &Topics) -> i32 {
-    topics.get(name).map_or(0, |topic| {
-        let mut stored = offsets.of_topic(name, topic.id);
-        let count = stored.find_map(|it| StateMetadata::initial_partitions(&it.metadata));
-        count.unwrap_or(topic.partitions)
-    })
-}
-
 /// Stores a start offset without any other state.
-fn store_start(
+pub(super) fn store_start(
     offsets: &mut Offsets,
     partition: TopicPartition,
     offset: Offset,
@@ -365,7 +279,7 @@ fn store_start(
     store(offsets, partition, offset, leader_epoch, text, scope)
 }
 
-fn store(
+pub(super) fn store(
     offsets: &mut Offsets,
     partition: TopicPartition,
     start_offset: Offset,
@@ -389,7 +303,7 @@ fn store(
 }
 
 /// Fails if the sender has found the partition in a different metadata image.
-fn topic_name(partition: TopicPartition, topics: &Topics) -> Result<&str, ShareError> {
+pub(super) fn topic_name(partition: TopicPartition, topics: &Topics) -> Result<&str, ShareError> {
     let name = topics.name(partition.topic_id).map(|name| &**name);
     let index = partition.partition.get();
     name.filter(|name| topics.get(name).is_some_and(|it| index < it.partitions))
@@ -403,7 +317,8 @@ fn delete_offsets(offsets: &mut Offsets, only: Option<&str>, scope: &mut GroupCo
     offsets.delete_topics(scope.group_id, is_selected, most, scope.records);
 }
 
-/// Includes the added partitions that no leader has loaded yet, since their start is known.
+/// Includes the partitions that are newer than the subscription and that no leader has loaded yet,
+/// since their start is known.
 fn describe_offsets(offsets: &Offsets, topics: &Topics) -> Vec<ShareOffset> {
     let current = offsets.current(topics);
     let mut described = Vec::from_iter(current.filter_map(|(topic, partition, committed)| {
@@ -416,21 +331,22 @@ fn describe_offsets(offsets: &Offsets, topics: &Topics) -> Vec<ShareOffset> {
             },
             start_offset,
             leader_epoch: committed.leader_epoch,
-            done: done_offsets(start_offset, committed).ok(),
+            done: (done_offsets(start_offset, committed).ok())
+                .filter(|_| offline_epoch(committed).is_none()),
         })
     }));
-    let mut added = Vec::new();
-    for of_topic in described.chunk_by(|one, next| one.topic == next.topic) {
-        let (name, topic_id) = (&of_topic[0].topic, of_topic[0].partition.topic_id);
-        let count = topics.get(name).map_or(0, |it| it.partitions);
-        for index in initial_partitions(offsets, name, topics).max(0)..count {
+    for (name, topic) in offsets
+        .topic_names()
+        .filter_map(|it| Some((it, topics.get(it)?)))
+    {
+        for index in initial_partitions(offsets, name, topics).max(0)..topic.partitions {
             let partition = TopicPartition {
-                topic_id,
+                topic_id: topic.id,
                 partition: PartitionIndex::new(index),
             };
             if offsets.get(name, partition).is_none() {
-                added.push(ShareOffset {
-                    topic: name.clone(),
+                described.push(ShareOffset {
+                    topic: name.to_owned(),
                     partition,
                     start_offset: Offset::ZERO,
                     leader_epoch: None,
@@ -439,7 +355,6 @@ fn describe_offsets(offsets: &Offsets, topics: &Topics) -> Vec<ShareOffset> {
             }
         }
     }
-    described.append(&mut added);
     described.dyn_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     described
 }

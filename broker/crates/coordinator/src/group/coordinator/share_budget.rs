@@ -16,10 +16,7 @@ use corelog_types::TopicPartition;
 use super::OffsetAndMetadata;
 use super::group::{Group, GroupContext, Members};
 use crate::group::consumer::Topics;
-use crate::group::share::{
-    LatestStart, ShareCommand, ShareError, ShareHeartbeat, ShareResponse, StateMetadata,
-    UnstartedPartition,
-};
+use crate::group::share::{ShareCommand, ShareError, ShareHeartbeat, ShareResponse, StateMetadata};
 use crate::share::{RUNS_BYTES_GUARANTEED, RUNS_BYTES_MAX, reserved_bytes_of_text};
 
 /// About the memory of a group and of each of its topics, with the longest names.
@@ -58,7 +55,10 @@ impl Group {
                 usage.share_members = group.charged_bytes();
                 self.set_charge(usage, scope.budget);
             }
-            (Some(mut usage), _, Ok(ShareResponse::Loaded(_) | ShareResponse::Written { .. })) => {
+            // Further records delete what the group had under the topic's name.
+            (Some(mut usage), _, Ok(ShareResponse::Loaded(_) | ShareResponse::Written { .. }))
+                if scope.records.len() == 1 =>
+            {
                 usage.share_state = usage.share_state.saturating_add_signed(growth);
                 self.set_charge(usage, scope.budget);
             }
@@ -103,13 +103,9 @@ impl Group {
             }
             ShareCommand::Load(load) => add(load.partition),
             ShareCommand::AlterOffsets(starts) => starts.iter().for_each(|it| add(it.partition)),
-            ShareCommand::Start(partitions) => {
-                let is_known =
-                    |it: &&UnstartedPartition| matches!(it.start, Some(LatestStart::At(..)));
-                partitions
-                    .iter()
-                    .filter(is_known)
-                    .for_each(|it| add(it.partition));
+            ShareCommand::Start(_, found) => {
+                found.partitions.iter().for_each(|it| add(it.partition));
+                bytes += found.missing_topics.len() * (TOPIC_BYTES + PARTITION_BYTES);
             }
             ShareCommand::Write(write) => {
                 let after = partition_bytes(&write.state.runs);

@@ -23,9 +23,9 @@ pub enum ShareCommand {
     DeleteOffsets {
         topic: String,
     },
-    /// Follows a heartbeat that has returned [`UnstartedPartition`]s, with what is now known of them.
+    /// Follows a heartbeat that has returned anything [`Unstarted`], with what is now known of that.
     /// Changes no partition that has a start offset.
-    Start(Vec<UnstartedPartition>),
+    Start(MemberId, Unstarted),
 }
 
 /// The responses, in the order of the commands.
@@ -47,7 +47,10 @@ pub enum ShareResponse {
         /// False if offsets remain and the command must be repeated.
         is_complete: bool,
     },
-    Started,
+    Started {
+        /// False if the member's subscription still lacks a start, and must not be confirmed.
+        is_complete: bool,
+    },
 }
 
 /// ShareGroupHeartbeat.
@@ -76,24 +79,36 @@ pub struct ShareHeartbeatReply {
     /// `None`: unchanged.
     pub assignment: Option<Partitions>,
     /// For [`ShareCommand::Start`], before the member gets its response.
-    pub unstarted: Vec<UnstartedPartition>,
+    pub unstarted: Unstarted,
 }
 
-/// A subscribed partition without a start offset, in a group with `share.auto.offset.reset=latest`.
+/// The parts of a subscription that have no start offset, with `share.auto.offset.reset=latest`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Unstarted {
+    /// The names that no topic has, and that the group has not stored.
+    pub missing_topics: Vec<String>,
+    pub partitions: Vec<UnstartedPartition>,
+}
+
+impl Unstarted {
+    pub fn is_empty(&self) -> bool {
+        self.missing_topics.is_empty() && self.partitions.is_empty()
+    }
+
+    /// Of the coordinator's response: whether its log lacks what a later look-up needs.
+    pub fn has_unstored(&self) -> bool {
+        !self.missing_topics.is_empty() || self.partitions.iter().any(|it| it.offline_in.is_none())
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnstartedPartition {
     pub partition: TopicPartition,
-    /// `None` if nobody has looked yet.
-    pub start: Option<LatestStart>,
-}
-
-/// Where a partition's log ended when the group subscribed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LatestStart {
-    /// With the partition's epoch, as in [`NewStartOffset`].
-    At(Offset, Option<LeaderEpoch>),
-    /// The partition was not served in this epoch. Records of later epochs follow the subscription.
-    EndOf(LeaderEpoch),
+    /// The partition was not served in this epoch when the group subscribed. The group starts where
+    /// the epoch begins, because its leader may still take records.
+    pub offline_in: Option<LeaderEpoch>,
+    /// With the partition's epoch, as in [`NewStartOffset`]. `None` until a leader has told it.
+    pub start: Option<(Offset, Option<LeaderEpoch>)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -180,7 +195,8 @@ pub struct ShareOffset {
     pub partition: TopicPartition,
     pub start_offset: Offset,
     pub leader_epoch: Option<LeaderEpoch>,
-    /// The offsets above the start offset that are done; `None` if the state cannot be read.
+    /// The offsets above the start offset that are done; `None` if the state cannot be read, or the
+    /// start offset is not known yet.
     pub done: Option<i64>,
 }
 

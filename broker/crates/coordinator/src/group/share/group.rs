@@ -1,23 +1,21 @@
 //! A share group's members and their assignments.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use corelog_collections::DynSort;
-use corelog_protocol::{PartitionIndex, TopicId};
+use corelog_protocol::PartitionIndex;
 use corelog_runtime::Instant;
 use corelog_types::{GroupId, MemberId};
 
 use super::{
-    LatestStart, ShareError, ShareGroupDescription, ShareGroupState, ShareHeartbeat,
-    ShareHeartbeatReply, ShareMember,
+    ShareError, ShareGroupDescription, ShareGroupState, ShareHeartbeat, ShareHeartbeatReply,
+    ShareMember, Unstarted,
 };
 use crate::group::consumer::{Partitions, TopicPartition, Topics};
 
 /// About the memory of a member without its texts and partitions, and of each of its partitions.
 const MEMBER_BYTES: usize = 768;
 const ASSIGNED_PARTITION_BYTES: usize = 48;
-const PENDING_START_BYTES: usize = 96;
 
 #[derive(Debug, Default)]
 pub(crate) struct ShareGroup {
@@ -29,8 +27,6 @@ pub(crate) struct ShareGroup {
     next_deadline: Option<Instant>,
     /// When the group was replayed from the log, which lost its members.
     loaded_at: Option<Instant>,
-    /// The starts that are not stored yet. They outlast the members, as stored ones do.
-    pub(crate) pending_starts: BTreeMap<corelog_types::TopicPartition, LatestStart>,
 }
 
 #[derive(Debug)]
@@ -40,8 +36,6 @@ struct Member {
     sent_epoch: i32,
     /// The version of the topics from which its assignment was computed.
     topics_version: i64,
-    /// The ids of its subscribed topics at its last heartbeat, in the order of their names.
-    topic_ids: Vec<Option<TopicId>>,
     /// It keeps partitions whose next owner has yet to learn of them.
     is_handing_over: bool,
     session_end: Instant,
@@ -104,7 +98,7 @@ impl ShareGroup {
             member_epoch: sent_epoch,
             heartbeat_interval: limits.heartbeat_interval,
             assignment: None,
-            unstarted: Vec::new(),
+            unstarted: Unstarted::default(),
         };
         let index = self.admit(&heartbeat, limits, now)?;
         if sent_epoch == ShareHeartbeat::LEAVE {
@@ -126,8 +120,6 @@ impl ShareGroup {
             reply.assignment = Some(self.members[index].described.assignment.clone());
         }
         let member = &mut self.members[index];
-        let names = member.described.subscribed_topic_names.iter();
-        member.topic_ids = names.map(|it| Some(topics.get(it)?.id)).collect();
         let max_bytes = member.charged_bytes + limits.free_bytes;
         member.charged_bytes = member.bytes();
         if member.charged_bytes > max_bytes {
@@ -148,20 +140,10 @@ impl ShareGroup {
         self.raise_epoch();
     }
 
-    /// Empty for an unknown member.
-    pub(crate) fn subscription_of(&self, member_id: &MemberId) -> &[String] {
-        let index = self.find(member_id);
-        index.map_or(&[], |it| &self.members[it].described.subscribed_topic_names)
-    }
-
-    /// Whether a member has subscribed to the topic's name before the topic was created, and has not
-    /// sent a heartbeat since.
-    pub(crate) fn predates(&self, name: &str, id: TopicId) -> bool {
-        self.members.iter().any(|member| {
-            let names = &member.described.subscribed_topic_names;
-            let index = names.binary_search_by(|it| it.as_str().cmp(name));
-            index.is_ok_and(|it| member.topic_ids[it] != Some(id))
-        })
+    /// `None` for an unknown member.
+    pub(crate) fn subscription_of(&self, member_id: &MemberId) -> Option<&[String]> {
+        let member = &self.members[self.find(member_id).ok()?];
+        Some(&member.described.subscribed_topic_names)
     }
 
     /// Returns the index of the heartbeat's member, which is added if it joins.
@@ -286,8 +268,7 @@ impl ShareGroup {
     }
 
     pub(crate) fn charged_bytes(&self) -> usize {
-        let members: usize = self.members.iter().map(|it| it.charged_bytes).sum();
-        members + self.pending_starts.len() * PENDING_START_BYTES
+        self.members.iter().map(|it| it.charged_bytes).sum()
     }
 }
 
@@ -305,7 +286,6 @@ impl Member {
             },
             sent_epoch: ShareHeartbeat::JOIN,
             topics_version: 0,
-            topic_ids: Vec::new(),
             is_handing_over: false,
             session_end: now,
             charged_bytes: 0,
@@ -321,7 +301,6 @@ impl Member {
             + member.client_id.len()
             + texts.sum::<usize>()
             + names.capacity() * size_of::<String>()
-            + size_of_val(&*self.topic_ids)
             + member.assignment.len() * ASSIGNED_PARTITION_BYTES
     }
 

@@ -8,6 +8,8 @@ use crate::share::canary::{Canary, is_planted};
 use crate::share::{EPOCHS_BYTES_MAX, RUNS_BYTES_MAX, UnreadableState};
 
 const VERSION: &str = "1";
+/// Stands where no leader has loaded the state. A leader's token is random.
+const NO_TOKEN: u64 = 0;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StateMetadata<'a> {
@@ -21,6 +23,23 @@ pub(crate) struct StateMetadata<'a> {
 }
 
 impl<'a> StateMetadata<'a> {
+    /// Of a partition that is not served in `epoch` when the group subscribes. It has the form of a
+    /// load, so a broker that does not know it reads the partition from the stored offset, 0.
+    pub(crate) fn offline(epoch: LeaderEpoch) -> Self {
+        Self {
+            loaded_in: epoch,
+            token: NO_TOKEN,
+            sequence: 0,
+            runs: "",
+            epochs: "",
+        }
+    }
+
+    /// The epoch that was passed to [`Self::offline`].
+    pub(crate) fn offline_in(self) -> Option<LeaderEpoch> {
+        (self.token == NO_TOKEN).then_some(self.loaded_in)
+    }
+
     /// Returns `None` if no leader has loaded the share-partition since its reset.
     pub(crate) fn parse(text: &'a str) -> Result<Option<Self>, UnreadableState> {
         let (_, fields) = split_header(text).ok_or(UnreadableState)?;

@@ -18,9 +18,9 @@ mod metadata;
 mod record;
 
 pub use command::{
-    AllShareOffsets, LatestStart, LoadState, LoadedState, NewStartOffset, ShareCommand,
-    ShareGroupDescription, ShareGroupState, ShareHeartbeat, ShareHeartbeatReply, ShareMember,
-    ShareOffset, ShareResponse, UnstartedPartition, WriteState,
+    AllShareOffsets, LoadState, LoadedState, NewStartOffset, ShareCommand, ShareGroupDescription,
+    ShareGroupState, ShareHeartbeat, ShareHeartbeatReply, ShareMember, ShareOffset, ShareResponse,
+    Unstarted, UnstartedPartition, WriteState,
 };
 pub use error::ShareError;
 pub(crate) use group::{MemberLimits, ShareGroup};

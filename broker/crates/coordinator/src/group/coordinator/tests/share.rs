@@ -1,7 +1,9 @@
 //! Share groups: their members, and the stored state of their partitions.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_config::ShareOffsetReset;
 use corelog_protocol::ErrorCode::{
     self, CoordinatorLoadInProgress, FencedLeaderEpoch, FencedMemberEpoch, FencedStateEpoch,
     GroupIdNotFound, GroupMaxSizeReached, InvalidRequest, NonEmptyGroup, UnknownMemberId,
@@ -18,6 +20,7 @@ use crate::group::share::*;
 use crate::share::{EpochHistory, StoredState};
 
 mod memory;
+mod starts;
 
 const GROUP: &str = "g";
 
@@ -122,6 +125,26 @@ impl Fixture {
 
     fn reset_state(&mut self, start_offset: i64) -> Result<(), ErrorCode> {
         self.share(self.reset_command(start_offset)).map(drop)
+    }
+
+    /// Moves the coordinator to a broker whose default is `share.auto.offset.reset=earliest`.
+    fn set_earliest(&mut self) {
+        Arc::make_mut(&mut self.config.share)
+            .defaults
+            .auto_offset_reset = ShareOffsetReset::Earliest;
+        self.move_coordinator();
+    }
+
+    fn state_bytes(&self) -> usize {
+        self.coordinator.budget.used.get().share_state
+    }
+
+    fn resize_topic(&mut self, partitions: i32) {
+        let topic = Topic {
+            partitions,
+            ..*self.topics.get("orders").unwrap()
+        };
+        self.topics = Topics::new(self.topics.version() + 1, [("orders".into(), topic)]);
     }
 
     fn last_record(&self) -> GroupRecord {
@@ -385,8 +408,10 @@ fn a_topic_that_is_recreated_during_a_failover_inherits_no_state() {
     fixture.write_state(1, 1, state(120, "b.")).unwrap();
     fixture.delete_topic("orders", true);
     fixture.move_coordinator();
-    assert_eq!(fixture.load_state(0, 2), Ok((state(100, ""), Some(0))));
+    assert_eq!(fixture.load_state(0, 2), Ok((state(0, ""), Some(0))));
     fixture.delete_topic("orders", false);
+    // With `latest`, the group would keep the topic's name.
+    fixture.set_earliest();
     fixture.advance_clock(Duration::ZERO);
     assert!(matches!(
         fixture.last_record(),

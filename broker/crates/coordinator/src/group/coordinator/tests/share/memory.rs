@@ -29,18 +29,6 @@ impl Fixture {
             .find_map(|id| create(&id.to_string()).err())
             .unwrap()
     }
-
-    fn state_bytes(&self) -> usize {
-        self.coordinator.budget.used.get().share_state
-    }
-
-    fn resize_topic(&mut self, partitions: i32) {
-        let topic = Topic {
-            partitions,
-            ..*self.topics.get("orders").unwrap()
-        };
-        self.topics = Topics::new(self.topics.version() + 1, [("orders".into(), topic)]);
-    }
 }
 
 #[test]
