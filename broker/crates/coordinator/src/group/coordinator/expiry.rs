@@ -1,6 +1,6 @@
 //! Offset expiration (KIP-211). Offsets of unsubscribed topics expire `offsets.retention.minutes`
 //! after their commit, or after the group became empty. As in Kafka, share groups and their
-//! offsets never expire.
+//! offsets never expire. Only the names that they keep of missing topics do.
 
 use std::collections::BTreeSet;
 
@@ -10,6 +10,7 @@ use corelog_types::GroupId;
 use super::CoordinatorConfig;
 use super::command::RequestContext;
 use super::group::{Group, Members, subscription};
+use super::share_starts::expire_names;
 use crate::group::classic::{GroupState, OffsetExpiry};
 use crate::group::share::ShareGroupState;
 
@@ -24,6 +25,7 @@ impl Group {
         most: usize,
         records: &mut Vec<GroupRecord>,
     ) -> bool {
+        let retention = i64::try_from(config.offsets_retention.as_millis()).unwrap_or(i64::MAX);
         let rule = match &self.members {
             Members::None => OffsetExpiry::SinceCommit {
                 subscribed: BTreeSet::new(),
@@ -32,9 +34,11 @@ impl Group {
                 subscribed: group.subscribed_topics(),
             },
             Members::Classic(group) => group.offset_expiry(subscription),
-            Members::Share(_) => return true,
+            Members::Share(group) => {
+                let offsets = &mut self.offsets;
+                return expire_names(group, offsets, group_id, context, retention, most, records);
+            }
         };
-        let retention = i64::try_from(config.offsets_retention.as_millis()).unwrap_or(i64::MAX);
         let now = context.expiry_millis;
         let is_older = |since: i64| now.saturating_sub(since) >= retention;
         let is_complete = self.offsets.delete_expired(

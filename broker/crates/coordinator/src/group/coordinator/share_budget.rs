@@ -105,7 +105,9 @@ impl Group {
             ShareCommand::AlterOffsets(starts) => starts.iter().for_each(|it| add(it.partition)),
             ShareCommand::Start(_, found) => {
                 found.partitions.iter().for_each(|it| add(it.partition));
-                bytes += found.missing_topics.len() * (TOPIC_BYTES + PARTITION_BYTES);
+                let names = found.missing_topics.iter();
+                let new = names.filter(|name| !self.offsets.has_topic(name));
+                bytes += new.count() * (TOPIC_BYTES + PARTITION_BYTES);
             }
             ShareCommand::Write(write) => {
                 let after = partition_bytes(&write.state.runs);

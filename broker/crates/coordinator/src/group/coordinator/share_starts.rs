@@ -3,6 +3,10 @@
 //! **Invariant:** a subscription is confirmed only when the group's offsets determine the start of
 //! every partition that its topics have or will have. So no start depends on a member, or on the
 //! coordinator's memory. `protocol/docs/consumer_offsets.md` shows these offsets.
+//!
+//! **Invariant:** the name of a missing topic has no expiration time while a confirmed member
+//! subscribes to it. So it outlasts its last subscriber by `offsets.retention.minutes`, although
+//! members are not stored.
 
 use corelog_config::{ShareGroupConfig, ShareOffsetReset};
 use corelog_metadata::topic_name::check_name;
@@ -15,7 +19,7 @@ use super::offsets::Offsets;
 use super::share::{config_of, store, store_start, topic_name};
 use super::{Commit, CoordinatorConfig, OffsetAndMetadata, RequestContext};
 use crate::group::consumer::Topics;
-use crate::group::share::{ShareError, StateMetadata, Unstarted, UnstartedPartition};
+use crate::group::share::{ShareError, ShareGroup, StateMetadata, Unstarted, UnstartedPartition};
 
 impl Group {
     /// Deletes up to `most` offsets of deleted or recreated topics. A share group with `latest`
@@ -40,12 +44,47 @@ impl Group {
         }
         let is_complete = offsets.delete_topics(group_id, |it| stale.contains(it), most, records);
         if keeps_names {
+            stale.retain(|name| !offsets.has_topic(name));
             for name in stale {
-                store_name(offsets, group_id, name, context, records);
+                store_name(offsets, group_id, name, None, context, records);
             }
         }
         is_complete
     }
+}
+
+/// Gives an expiration time to the names that have neither a topic nor a subscriber, and deletes
+/// them at that time. Writes up to `most` records, and returns false if more may remain.
+pub(super) fn expire_names(
+    group: &ShareGroup,
+    offsets: &mut Offsets,
+    group_id: &GroupId,
+    context: &RequestContext<'_>,
+    retention_ms: i64,
+    most: usize,
+    records: &mut Vec<GroupRecord>,
+) -> bool {
+    let is_unused = |name: &str| context.topics.get(name).is_none() && !group.has_subscriber(name);
+    let unused = offsets.topic_names().filter(|name| {
+        stored_name(offsets, name).is_some_and(|it| it.expires_at.is_none()) && is_unused(name)
+    });
+    let unused = Vec::from_iter(unused.take(most).map(str::to_owned));
+    let remaining = most - unused.len();
+    for name in unused {
+        store_name(
+            offsets,
+            group_id,
+            name,
+            Some(retention_ms),
+            context,
+            records,
+        );
+    }
+    let has_expired = |name: &str, stored: &OffsetAndMetadata| {
+        let expires_at = stored.expires_at;
+        expires_at.is_some_and(|at| at.get() <= context.expiry_millis) && is_unused(name)
+    };
+    offsets.delete_expired(group_id, has_expired, remaining, records)
 }
 
 pub(super) fn is_latest(config: &ShareGroupConfig) -> bool {
@@ -77,10 +116,12 @@ pub(super) fn unstarted(
         return found;
     }
     for name in names {
-        let Some(topic) = topics.get(name) else {
-            if !offsets.has_topic(name) && check_name(name).is_ok() {
-                found.missing_topics.push(name.clone());
-            }
+        let topic = topics.get(name);
+        let is_new = topic.is_none() && !offsets.has_topic(name) && check_name(name).is_ok();
+        if is_new || is_expiring(offsets, name) {
+            found.missing_topics.push(name.clone());
+        }
+        let Some(topic) = topic else {
             continue;
         };
         // Spares the usual heartbeat a look-up for each partition.
@@ -123,7 +164,16 @@ pub(super) fn start(
 ) -> Result<(), ShareError> {
     let topics = scope.context.topics;
     for name in found.missing_topics {
-        store_name(offsets, scope.group_id, name, scope.context, scope.records);
+        if !offsets.has_topic(&name) || is_expiring(offsets, &name) {
+            store_name(
+                offsets,
+                scope.group_id,
+                name,
+                None,
+                scope.context,
+                scope.records,
+            );
+        }
     }
     for found in found.partitions {
         let partition = found.partition;
@@ -158,18 +208,27 @@ pub(super) fn offline_epoch(stored: &OffsetAndMetadata) -> Option<LeaderEpoch> {
     StateMetadata::parse(&stored.metadata).ok()??.offline_in()
 }
 
-/// Unless the group has offsets under the name, stores one without a topic id. The first offset of
-/// a topic with that name replaces it.
+fn stored_name<'a>(offsets: &'a Offsets, name: &str) -> Option<&'a OffsetAndMetadata> {
+    let partition = TopicPartition {
+        topic_id: TopicId::ZERO,
+        partition: PartitionIndex::new(0),
+    };
+    offsets.get(name, partition)
+}
+
+fn is_expiring(offsets: &Offsets, name: &str) -> bool {
+    stored_name(offsets, name).is_some_and(|it| it.expires_at.is_some())
+}
+
+/// Stores an offset without a topic id. The first offset of a topic with that name replaces it.
 fn store_name(
     offsets: &mut Offsets,
     group_id: &GroupId,
     name: String,
+    retention_ms: Option<i64>,
     context: &RequestContext<'_>,
     records: &mut Vec<GroupRecord>,
 ) {
-    if offsets.has_topic(&name) {
-        return;
-    }
     let commit = Commit {
         topic: name,
         topic_id: TopicId::ZERO,
@@ -177,7 +236,7 @@ fn store_name(
         offset: 0,
         leader_epoch: None,
         metadata: StateMetadata::encode(None, 0),
-        retention_ms: None,
+        retention_ms,
         copy: None,
     };
     offsets.commit(group_id, commit, context.unix_millis, records);

@@ -85,7 +85,7 @@ pub struct ShareHeartbeatReply {
 /// The parts of a subscription that have no start offset, with `share.auto.offset.reset=latest`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Unstarted {
-    /// The names that no topic has, and that the group has not stored.
+    /// The names of missing topics that the group has not stored, or only with an expiration time.
     pub missing_topics: Vec<String>,
     pub partitions: Vec<UnstartedPartition>,
 }

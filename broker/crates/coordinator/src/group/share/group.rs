@@ -146,6 +146,10 @@ impl ShareGroup {
         Some(&member.described.subscribed_topic_names)
     }
 
+    pub(crate) fn has_subscriber(&self, topic: &str) -> bool {
+        self.members.iter().any(|it| it.reads(topic))
+    }
+
     /// Returns the index of the heartbeat's member, which is added if it joins.
     fn admit(
         &mut self,

@@ -20,6 +20,13 @@ impl Fixture {
         Ok(response == ShareResponse::Started { is_complete: true })
     }
 
+    /// Lets two scans for expired offsets pass, `by` apart. Returns the charge for the state.
+    fn scan_twice(&mut self, by: Duration) -> usize {
+        self.advance_clock(self.config.offsets_retention_check_interval);
+        self.advance_clock(by);
+        self.state_bytes()
+    }
+
     fn backed_up_starts(&self) -> Vec<i64> {
         let backup = self.coordinator.committed_page(&self.topics, None, 1);
         backup[0].offsets.iter().map(|it| it.2.offset).collect()
@@ -34,8 +41,8 @@ fn a_missing_topic_and_an_offline_partition_are_stored_as_in_their_fixture() {
     for _ in 0..2 {
         assert_eq!(fixture.subscribe(&["orders", "later", &too_long]), Ok(true));
         fixture.move_coordinator();
-        fixture.advance_clock(2 * fixture.config.offsets_retention);
     }
+    fixture.advance_clock(fixture.config.offsets_retention_check_interval);
     let lines = fixture.log[1..].iter();
     let lines = lines.map(|(key, value)| format!("{key:x} {:x}\n", value.as_ref().unwrap()));
     let expected = include_str!("../../../../../../../fixtures/share_group_starts_v1.hex");
@@ -95,6 +102,60 @@ fn names_are_limited_and_deleted_with_the_group_or_its_setting() {
     fixture.advance_clock(Duration::ZERO);
     fixture.subscribe(&["later"]).unwrap();
     assert_eq!(fixture.state_bytes(), no_offsets);
+}
+
+#[test]
+fn names_expire_a_retention_after_their_last_subscriber_although_the_coordinator_moves() {
+    let mut fixture = Fixture::with_share_group();
+    let (no_offsets, retention) = (fixture.state_bytes(), fixture.config.offsets_retention);
+    fixture.subscribe(&["orders", "later"]).unwrap();
+    fixture.delete_topic("orders", false);
+    let two_names = fixture.scan_twice(retention / 4 * 3);
+    // No scan sees this subscriber.
+    assert_eq!(fixture.subscribe(&["later"]), Ok(true));
+    fixture.move_coordinator();
+    let one_name = no_offsets.midpoint(two_names);
+    assert_eq!(fixture.scan_twice(retention / 4 * 3), one_name);
+    assert!(one_name > no_offsets);
+    fixture.move_coordinator();
+    assert_eq!(fixture.scan_twice(retention / 4), no_offsets);
+    fixture.move_coordinator();
+    assert_eq!(fixture.state_bytes(), no_offsets);
+    assert_eq!(fixture.coordinator.list()[0].kind, GroupKind::Share);
+}
+
+#[test]
+fn a_name_does_not_expire_while_it_has_a_subscriber_or_a_topic() {
+    let mut fixture = Fixture::with(CoordinatorConfig {
+        offsets_retention: Duration::from_secs(1),
+        offsets_retention_check_interval: Duration::from_secs(1),
+        ..CoordinatorConfig::default()
+    });
+    let retention = fixture.config.offsets_retention;
+    fixture.delete_topic("orders", false);
+    fixture.subscribe(&["orders"]).unwrap();
+    let (one_name, records) = (fixture.state_bytes(), fixture.log.len());
+    assert_eq!(fixture.scan_twice(2 * retention), one_name);
+    assert_eq!(fixture.log.len(), records);
+    fixture.share_heartbeat("a", -1).unwrap();
+    fixture.advance_clock(retention);
+    fixture.delete_topic("orders", true);
+    fixture.scan_twice(2 * retention);
+    assert_eq!(fixture.backed_up_starts(), [0, 0, 0]);
+}
+
+#[test]
+fn names_that_fill_the_limit_can_be_subscribed_to_and_make_room_when_they_expire() {
+    let mut fixture = Fixture::with(CoordinatorConfig {
+        share_memory_bytes: 64 << 10,
+        ..CoordinatorConfig::default()
+    });
+    (0..100).find_map(|it| fixture.subscribe(&[&it.to_string()]).err());
+    fixture.scan_twice(Duration::ZERO);
+    assert_eq!(fixture.subscribe(&["orders"]), Err(GroupMaxSizeReached));
+    assert_eq!(fixture.subscribe(&["0"]), Ok(true));
+    fixture.scan_twice(fixture.config.offsets_retention);
+    assert_eq!(fixture.subscribe(&["orders"]), Ok(true));
 }
 
 #[test]
