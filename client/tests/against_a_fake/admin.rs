@@ -10,6 +10,12 @@ use corelog_protocol::native::DescribeConfigsRequest;
 
 use crate::fake::FakeBroker;
 
+async fn with_topics(topics: &[(&str, i32)]) -> (FakeBroker, Admin) {
+    let broker = FakeBroker::start(topics).await;
+    let admin = Admin::new(&broker.config()).await.unwrap();
+    (broker, admin)
+}
+
 fn new_topic(name: &str) -> NewTopic {
     NewTopic {
         name: name.to_owned(),
@@ -21,8 +27,7 @@ fn new_topic(name: &str) -> NewTopic {
 
 #[tokio::test]
 async fn topics_are_created_listed_altered_and_deleted_each_with_its_own_result() {
-    let broker = FakeBroker::start(&[("there", 1)]).await;
-    let admin = Admin::new(&broker.config()).await.unwrap();
+    let (broker, admin) = with_topics(&[("there", 1)]).await;
     let created = admin
         .create_topics(&[new_topic("fresh"), new_topic("there")])
         .await
@@ -73,8 +78,7 @@ async fn topics_are_created_listed_altered_and_deleted_each_with_its_own_result(
 
 #[tokio::test]
 async fn offsets_are_listed_by_the_partitions_leader() {
-    let broker = FakeBroker::start(&[("there", 2)]).await;
-    let admin = Admin::new(&broker.config()).await.unwrap();
+    let (_broker, admin) = with_topics(&[("there", 2)]).await;
     let it = TopicPartition::new("there", PartitionIndex::new(1));
     let listed = admin
         .list_offsets(&[(it.clone(), OffsetQuery::Latest)])
@@ -85,8 +89,7 @@ async fn offsets_are_listed_by_the_partitions_leader() {
 
 #[tokio::test]
 async fn records_are_deleted_by_each_partitions_leader_with_a_result_of_its_own() {
-    let broker = FakeBroker::start(&[("there", 3)]).await;
-    let admin = Admin::new(&broker.config()).await.unwrap();
+    let (_broker, admin) = with_topics(&[("there", 3)]).await;
     let partition = |index| TopicPartition::new("there", PartitionIndex::new(index));
     let deleted = admin
         .delete_records(&[
@@ -112,8 +115,7 @@ async fn records_are_deleted_by_each_partitions_leader_with_a_result_of_its_own(
 
 #[tokio::test]
 async fn a_call_outlives_a_broker_that_restarts() {
-    let mut broker = FakeBroker::start(&[("there", 1)]).await;
-    let admin = Admin::new(&broker.config()).await.unwrap();
+    let (mut broker, admin) = with_topics(&[("there", 1)]).await;
     broker.stop().await;
     let (topics, ()) = tokio::join!(admin.list_topics(), broker.listen());
     assert_eq!(topics.unwrap().len(), 1);
@@ -121,8 +123,7 @@ async fn a_call_outlives_a_broker_that_restarts() {
 
 #[tokio::test]
 async fn a_creation_or_deletion_whose_response_is_lost_is_not_sent_again() {
-    let broker = FakeBroker::start(&[("there", 1)]).await;
-    let admin = Admin::new(&broker.config()).await.unwrap();
+    let (broker, admin) = with_topics(&[("there", 1)]).await;
     broker.change(|state| state.script.lose_after_change = 1);
     let error = admin
         .create_topics(&[new_topic("fresh")])
@@ -166,8 +167,7 @@ fn more(name: &str, count: i32) -> MorePartitions {
 
 #[tokio::test]
 async fn topics_get_more_partitions_each_with_its_own_result() {
-    let broker = FakeBroker::start(&[("grows", 1), ("stays", 3)]).await;
-    let admin = Admin::new(&broker.config()).await.unwrap();
+    let (broker, admin) = with_topics(&[("grows", 1), ("stays", 3)]).await;
     let wanted = [more("stays", 3), more("absent", 2), more("grows", 4)];
     let codes = |results: Vec<Result<(), AdminError>>| -> Vec<Option<ErrorCode>> {
         let results = results.into_iter().zip(&wanted);
@@ -195,8 +195,7 @@ async fn topics_get_more_partitions_each_with_its_own_result() {
 /// A second time would be refused, for the topic has the partitions by then.
 #[tokio::test]
 async fn an_addition_of_partitions_whose_response_is_lost_is_not_sent_again() {
-    let broker = FakeBroker::start(&[("grows", 1)]).await;
-    let admin = Admin::new(&broker.config()).await.unwrap();
+    let (broker, admin) = with_topics(&[("grows", 1)]).await;
     broker.change(|state| state.script.lose_after_change = 1);
     let error = admin.create_partitions(&[more("grows", 2)]).await;
     assert!(
@@ -256,8 +255,7 @@ async fn settings_are_described_in_the_order_of_the_request() {
 
 #[tokio::test]
 async fn more_resources_than_one_request_may_name_are_asked_for_in_several() {
-    let broker = FakeBroker::start(&[("there", 1)]).await;
-    let admin = Admin::new(&broker.config()).await.unwrap();
+    let (broker, admin) = with_topics(&[("there", 1)]).await;
     let most = DescribeConfigsRequest::MAX_RESOURCES;
     let resources = vec![ConfigResource::topic("there"); 2 * most + 1];
     let described = admin.describe_configs(&resources).await.unwrap();
@@ -268,8 +266,7 @@ async fn more_resources_than_one_request_may_name_are_asked_for_in_several() {
 
 #[tokio::test]
 async fn a_change_that_can_be_repeated_is_sent_again_when_its_response_is_lost() {
-    let broker = FakeBroker::start(&[("there", 1)]).await;
-    let admin = Admin::new(&broker.config()).await.unwrap();
+    let (broker, admin) = with_topics(&[("there", 1)]).await;
     broker.change(|state| state.script.lose_after_change = 1);
     let change = ConfigChange {
         name: "retention.ms".to_owned(),
@@ -281,8 +278,7 @@ async fn a_change_that_can_be_repeated_is_sent_again_when_its_response_is_lost()
 
 #[tokio::test]
 async fn a_creation_waits_for_a_broker_that_restarts() {
-    let mut broker = FakeBroker::start(&[]).await;
-    let admin = Admin::new(&broker.config()).await.unwrap();
+    let (mut broker, admin) = with_topics(&[]).await;
     broker.stop().await;
     // The first to call finds that the old connection is gone.
     let called = tokio::time::timeout(Duration::from_millis(200), admin.list_topics()).await;

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use corelog_client::{
-    Consumer, Deliveries, PartitionIndex, Producer, ProducerRecord, TopicPartition,
-};
-use tokio::runtime::{Builder, Runtime};
+use corelog_client::{Deliveries, Producer, ProducerRecord};
 
+use crate::async_consumers::single_threaded;
+use crate::consuming::reading;
 use crate::counting_allocator::measure;
 use crate::fake::FakeBroker;
 
@@ -14,10 +13,6 @@ const RECORDS: usize = 50_000;
 
 /// The allocation budget for all records, including the fake broker on the same thread.
 const CALLS: usize = RECORDS / 20;
-
-fn runtime() -> Runtime {
-    Builder::new_current_thread().enable_all().build().unwrap()
-}
 
 async fn send(producer: &Producer) {
     let mut deliveries = Deliveries::new();
@@ -35,7 +30,7 @@ async fn send(producer: &Producer) {
 
 #[test]
 fn neither_sending_nor_reading_allocates_for_each_record() {
-    let runtime = runtime();
+    let runtime = single_threaded();
     let (broker, producer) = runtime.block_on(async {
         let broker = FakeBroker::start(&[("orders", 1)]).await;
         let producer = Producer::new(&broker.config()).await.unwrap();
@@ -49,10 +44,7 @@ fn neither_sending_nor_reading_allocates_for_each_record() {
     let mut consumer = runtime.block_on(async {
         let config = broker.config().set("auto.offset.reset", "earliest");
         let config = config.set("max.poll.records", 5_000);
-        let mut consumer = Consumer::new(&config).await.unwrap();
-        let partition = TopicPartition::new("orders", PartitionIndex::ZERO);
-        consumer.assign(&[partition]).await.unwrap();
-        consumer
+        reading(&config, &[0]).await
     });
     let timeout = Duration::from_secs(20);
     let (read, polling) = measure(|| {

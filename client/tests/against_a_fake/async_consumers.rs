@@ -14,12 +14,14 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
 
-use crate::consuming::{LONG, MODES, config, fill, partition, poll, values};
+use crate::consuming::{LONG, MODES, broker_with, config, fill, partition, poll, reading, values};
 use crate::fake::FakeBroker;
-use crate::group_members::{self, broker_assigning, committed, member, read};
+use crate::group_members::{
+    self, auto_committing, broker_assigning, caught_up, committed, member, read,
+};
 use crate::log::Topic;
 
-fn single_threaded() -> Runtime {
+pub(crate) fn single_threaded() -> Runtime {
     Builder::new_current_thread().enable_all().build().unwrap()
 }
 
@@ -61,12 +63,9 @@ fn a_member_whose_poll_is_blocked_for_good_leaves() {
 
 #[tokio::test]
 async fn polls_of_a_backlog_let_other_tasks_run() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    fill(&broker, 0, 0..10).await;
-    let mut consumer = Consumer::new(&config(&broker, "subscribe").set("max.poll.records", 1))
-        .await
-        .unwrap();
-    consumer.assign(&[partition(0)]).await.unwrap();
+    let broker = broker_with(1, 0..10).await;
+    let config = config(&broker, "subscribe").set("max.poll.records", 1);
+    let mut consumer = reading(&config, &[0]).await;
     poll(&mut consumer, 2).await;
     let other = tokio::spawn(async {});
     // As after a handler that has computed for a second.
@@ -88,8 +87,7 @@ fn a_consumer_goes_on_in_another_runtime() {
     let broker = lasting.block_on(FakeBroker::start(&[("orders", 1)]));
     let mut consumer = short_lived.block_on(async {
         fill(&broker, 0, 0..5).await;
-        let mut consumer = Consumer::new(&config(&broker, "subscribe")).await.unwrap();
-        consumer.assign(&[partition(0)]).await.unwrap();
+        let mut consumer = reading(&config(&broker, "subscribe"), &[0]).await;
         poll(&mut consumer, 5).await;
         consumer
     });
@@ -105,10 +103,8 @@ async fn a_partition_is_read_on_after_each_error_is_reported() {
         ErrorCode::UnknownServerError,
     ];
     for mode in MODES {
-        let broker = FakeBroker::start(&[("orders", 1)]).await;
-        fill(&broker, 0, 0..5).await;
-        let mut consumer = Consumer::new(&config(&broker, mode)).await.unwrap();
-        consumer.assign(&[partition(0)]).await.unwrap();
+        let broker = broker_with(1, 0..5).await;
+        let mut consumer = reading(&config(&broker, mode), &[0]).await;
         poll(&mut consumer, 5).await;
         broker.change(|state| state.script.fetch_errors = codes.into());
         fill(&broker, 0, 5..10).await;
@@ -129,9 +125,7 @@ async fn a_partition_is_read_on_after_each_error_is_reported() {
 
 #[tokio::test]
 async fn a_member_joins_again_after_a_denial() {
-    let broker = broker_assigning(&[0]).await;
-    let mut consumer = member(&group_members::config(&broker)).await;
-    read(&mut consumer, 10).await;
+    let (broker, mut consumer) = caught_up(&[0]).await;
     let denied = ErrorCode::GroupAuthorizationFailed;
     broker.change(|state| state.group.heartbeat_errors = [denied; 2].into());
     let items: Vec<_> = consumer.stream().take(3).collect().await;
@@ -195,9 +189,7 @@ async fn the_callback_of_a_cancelled_poll_runs_to_its_end_once() {
 
 #[tokio::test]
 async fn any_number_of_commits_can_wait() {
-    let broker = broker_assigning(&[0]).await;
-    let mut consumer = member(&group_members::config(&broker)).await;
-    read(&mut consumer, 10).await;
+    let (broker, consumer) = caught_up(&[0]).await;
     broker.change(|state| state.group.hold_commits = true);
     let commit = |offset| {
         let offset = CommittedOffset::from(Offset::new(offset));
@@ -216,8 +208,7 @@ async fn any_number_of_commits_can_wait() {
 #[tokio::test]
 async fn a_dropped_member_completes_its_commits_and_leaves() {
     let broker = broker_assigning(&[0]).await;
-    let config = group_members::config(&broker).set("enable.auto.commit", true);
-    let mut consumer = member(&config.set("auto.commit.interval.ms", 3_600_000)).await;
+    let mut consumer = member(&auto_committing(&broker)).await;
     read(&mut consumer, 10).await;
     let three = [(partition(0), CommittedOffset::from(Offset::new(3)))];
     drop(consumer.commit_offsets_async(&three).unwrap());
@@ -267,11 +258,7 @@ async fn the_shards_share_one_budget() {
         fill(&broker, index, 0..2000).await;
     }
     let config = config(&broker, "subscribe").set("fetch.max.bytes", 8192);
-    let mut consumer = Consumer::new(&config).await.unwrap();
-    consumer
-        .assign(&[partition(0), partition(1)])
-        .await
-        .unwrap();
+    let mut consumer = reading(&config, &[0, 1]).await;
     broker.until(|state| state.seen.subscribes == 2).await;
     assert_eq!(broker.state().seen.credit_granted, 8192);
     assert_eq!(poll(&mut consumer, 4000).await.len(), 4000);
@@ -283,14 +270,12 @@ async fn a_recreated_topic_is_read_from_its_start_or_reported() {
         .into_iter()
         .flat_map(|it| [(it, "latest"), (it, "none")])
     {
-        let broker = FakeBroker::start(&[("orders", 1)]).await;
-        fill(&broker, 0, 100..130).await;
+        let broker = broker_with(1, 100..130).await;
         let mut successor = None;
         broker.change(|state| successor = state.topics.insert("orders".to_owned(), Topic::new(1)));
         fill(&broker, 0, 0..10).await;
         let config = config(&broker, mode).set("auto.offset.reset", reset);
-        let mut consumer = Consumer::new(&config).await.unwrap();
-        consumer.assign(&[partition(0)]).await.unwrap();
+        let mut consumer = reading(&config, &[0]).await;
         consumer
             .seek(&partition(0), SeekTo::Beginning)
             .await

@@ -8,7 +8,9 @@ use futures_util::future::try_join_all;
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use tokio::runtime::{Builder, Runtime};
 
+use crate::async_consumers::single_threaded;
 use crate::fake::FakeBroker;
+use crate::producing::start;
 
 const RECORDS: usize = 2_000;
 
@@ -18,11 +20,8 @@ fn value(number: usize) -> String {
 
 /// The calls wait for the producer id, the metadata, the sender task and the memory in turn.
 async fn pipeline(window: usize, joins: bool) {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    let config = broker.config().set("batch.size", 2_000);
-    let producer = &Producer::new(&config.set("buffer.memory", 32 << 10))
-        .await
-        .unwrap();
+    let settings = [("batch.size", "2000"), ("buffer.memory", "32768")];
+    let (broker, producer) = &start(1, &settings).await;
     let send = move |number| async move {
         let record = ProducerRecord::to("orders").key("k").value(value(number));
         producer.send(record).await?.await
@@ -53,8 +52,7 @@ fn pipelined_sends_are_written_in_the_order_of_the_calls() {
 
 #[tokio::test]
 async fn a_send_that_is_no_longer_polled_holds_up_no_later_one() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    let producer = Producer::new(&broker.config()).await.unwrap();
+    let (broker, producer) = start(1, &[]).await;
     let send = |value| producer.send(ProducerRecord::to("orders").value(value));
     producer.partitions_for("orders").await.unwrap();
     // The first record fills its batch, so the next call yields.
@@ -79,8 +77,7 @@ async fn a_send_that_is_no_longer_polled_holds_up_no_later_one() {
 
 #[tokio::test]
 async fn a_send_to_a_missing_topic_holds_up_no_other_topic() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    let producer = Producer::new(&broker.config()).await.unwrap();
+    let (_broker, producer) = start(1, &[]).await;
     let send = |topic| producer.send(ProducerRecord::to(topic).value("v"));
     tokio::select! {
         biased;
@@ -95,7 +92,7 @@ fn a_producer_whose_runtime_has_ended_says_so() {
     let broker = runtime.block_on(FakeBroker::start(&[("orders", 1)]));
     let config = broker.config().set("linger.ms", 3_600_000);
     let record = || ProducerRecord::to("orders").value("v");
-    let short_lived = Builder::new_current_thread().enable_all().build().unwrap();
+    let short_lived = single_threaded();
     let producer = short_lived.block_on(Producer::new(&config)).unwrap();
     let lingering = short_lived.block_on(producer.send(record())).unwrap();
     drop(short_lived);

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use corelog_client::{Consumer, Offset, PartitionIndex, SeekTo, Timestamp, TopicPartition};
+use corelog_client::{Consumer, Offset, SeekTo, Timestamp};
 use corelog_protocol::record::{BatchBuilder, ProducerStamp};
 use corelog_protocol::{Compression, ProducerEpoch, ProducerId, Sequence, TransactionOutcome};
 
+use crate::consuming::{partition, reading};
 use crate::fake::FakeBroker;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+use crate::group_members::POLL_INTERVAL;
 
 /// One step an offset. A letter is a record of that producer's transaction, `-` one without a transaction; `+a` commits
 /// and `!a` aborts. The last transaction of `b` is open.
@@ -49,18 +49,14 @@ async fn broker() -> FakeBroker {
     broker
 }
 
-fn partition() -> TopicPartition {
-    TopicPartition::new("orders", PartitionIndex::ZERO)
-}
-
 /// The offsets of the records from `from` on, polled until the position is `end`.
 async fn read(consumer: &mut Consumer, from: i64, end: i64, as_batches: bool) -> Vec<i64> {
     consumer
-        .seek(&partition(), SeekTo::Offset(Offset::new(from)))
+        .seek(&partition(0), SeekTo::Offset(Offset::new(from)))
         .await
         .unwrap();
     let mut read = Vec::new();
-    while consumer.position(&partition()).unwrap() < Some(Offset::new(end)) {
+    while consumer.position(&partition(0)).unwrap() < Some(Offset::new(end)) {
         if as_batches {
             let batches = consumer.poll_batches(POLL_INTERVAL, 1).await.unwrap();
             read.extend(batches.iter().map(|it| it.view().base_offset().get()));
@@ -91,8 +87,7 @@ async fn from_every_offset_and_in_responses_of_every_size_a_reader_sees_what_its
                 .set("fetch.mode", mode)
                 .set("max.partition.fetch.bytes", bytes)
                 .set("max.poll.records", records);
-            let mut consumer = Consumer::new(&config).await.unwrap();
-            consumer.assign(&[partition()]).await.unwrap();
+            let mut consumer = reading(&config, &[0]).await;
             for from in 0..end {
                 let expected: Vec<i64> = visible.iter().copied().filter(|it| *it >= from).collect();
                 let read = read(&mut consumer, from, end, as_batches).await;
@@ -106,13 +101,10 @@ async fn from_every_offset_and_in_responses_of_every_size_a_reader_sees_what_its
 async fn the_poll_that_returns_the_last_record_moves_past_the_markers_behind_it() {
     let broker = broker().await;
     let config = broker.config().set("isolation.level", "read_committed");
-    let mut consumer = Consumer::new(&config.set("max.poll.records", 1))
-        .await
-        .unwrap();
-    consumer.assign(&[partition()]).await.unwrap();
+    let mut consumer = reading(&config.set("max.poll.records", 1), &[0]).await;
     assert_eq!(read(&mut consumer, 13, 14, false).await, [13]);
     assert_eq!(
-        consumer.position(&partition()).unwrap(),
+        consumer.position(&partition(0)).unwrap(),
         Some(Offset::new(STABLE_END))
     );
 }
@@ -121,8 +113,7 @@ async fn the_poll_that_returns_the_last_record_moves_past_the_markers_behind_it(
 async fn a_poll_accepts_the_longest_timeout() {
     let broker = broker().await;
     let config = broker.config().set("auto.offset.reset", "earliest");
-    let mut consumer = Consumer::new(&config).await.unwrap();
-    consumer.assign(&[partition()]).await.unwrap();
+    let mut consumer = reading(&config, &[0]).await;
     let records = consumer.poll(Duration::MAX).await.unwrap();
     assert_eq!(records.first().unwrap().offset, Offset::ZERO);
 }

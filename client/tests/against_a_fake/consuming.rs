@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use corelog_client::{
     ClientConfig, ConsumeError, Consumer, ConsumerRecord, ErrorCode, LeaderEpoch, Offset,
-    PartitionIndex, Producer, ProducerRecord, SeekTo, Timestamp, TopicPartition,
+    PartitionIndex, SeekTo, Timestamp, TopicPartition,
 };
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, pin_mut};
 
 use crate::fake::{FakeBroker, State};
+use crate::producing::{producer_with, to};
 
 pub(crate) const LONG: Duration = Duration::from_secs(20);
 pub(crate) const MODES: [&str; 2] = ["fetch", "subscribe"];
@@ -26,15 +27,35 @@ pub(crate) fn config(broker: &FakeBroker, mode: &str) -> ClientConfig {
         .set("auto.offset.reset", "earliest")
 }
 
+/// Fetches at most 4 KiB ahead, in portions of 1 KiB.
+fn small_window(broker: &FakeBroker, mode: &str) -> ClientConfig {
+    config(broker, mode)
+        .set("fetch.max.bytes", 4096)
+        .set("max.partition.fetch.bytes", 1024)
+}
+
+/// A consumer that is assigned these partitions of `orders`.
+pub(crate) async fn reading(config: &ClientConfig, indexes: &[i32]) -> Consumer {
+    let mut consumer = Consumer::new(config).await.unwrap();
+    let partitions: Vec<TopicPartition> = indexes.iter().copied().map(partition).collect();
+    consumer.assign(&partitions).await.unwrap();
+    consumer
+}
+
+/// A broker with this many partitions of `orders`, the first of which holds `numbers`.
+pub(crate) async fn broker_with(partitions: i32, numbers: std::ops::Range<i64>) -> FakeBroker {
+    let broker = FakeBroker::start(&[("orders", partitions)]).await;
+    fill(&broker, 0, numbers).await;
+    broker
+}
+
 /// Writes `count` records, in batches of a few, each with its number as value and as time.
 pub(crate) async fn fill(broker: &FakeBroker, index: i32, numbers: std::ops::Range<i64>) {
-    let config = broker.config().set("batch.size", 400);
-    let producer = Producer::new(&config).await.unwrap();
+    let producer = producer_with(broker, &[("batch.size", "400")]).await;
     let mut deliveries = Vec::new();
     for number in numbers {
         let value = number.to_string();
-        let record = ProducerRecord::to("orders")
-            .partition(PartitionIndex::new(index))
+        let record = to(index)
             .key("k")
             .value(&value)
             .timestamp(Timestamp::new(1000 + number));
@@ -70,9 +91,7 @@ async fn every_record_of_every_partition_comes_once_and_in_order() {
         for index in 0..3 {
             fill(&broker, index, 0..300).await;
         }
-        let mut consumer = Consumer::new(&config(&broker, mode)).await.unwrap();
-        let partitions: Vec<TopicPartition> = (0..3).map(partition).collect();
-        consumer.assign(&partitions).await.unwrap();
+        let mut consumer = reading(&config(&broker, mode), &[0, 1, 2]).await;
         let records = poll(&mut consumer, 900).await;
         for index in 0..3 {
             let mine: Vec<ConsumerRecord> = records
@@ -97,8 +116,7 @@ async fn every_record_of_every_partition_comes_once_and_in_order() {
 async fn records_written_while_waiting_are_returned() {
     for mode in MODES {
         let broker = FakeBroker::start(&[("orders", 1)]).await;
-        let mut consumer = Consumer::new(&config(&broker, mode)).await.unwrap();
-        consumer.assign(&[partition(0)]).await.unwrap();
+        let mut consumer = reading(&config(&broker, mode), &[0]).await;
         let (records, ()) = tokio::join!(poll(&mut consumer, 50), fill(&broker, 0, 0..50));
         assert_eq!(values(&records), (0..50).collect::<Vec<i64>>(), "{mode}");
     }
@@ -107,11 +125,9 @@ async fn records_written_while_waiting_are_returned() {
 #[tokio::test]
 async fn a_poll_returns_at_most_max_poll_records_and_the_next_goes_on() {
     for mode in MODES {
-        let broker = FakeBroker::start(&[("orders", 1)]).await;
-        fill(&broker, 0, 0..100).await;
+        let broker = broker_with(1, 0..100).await;
         let config = config(&broker, mode).set("max.poll.records", 7);
-        let mut consumer = Consumer::new(&config).await.unwrap();
-        consumer.assign(&[partition(0)]).await.unwrap();
+        let mut consumer = reading(&config, &[0]).await;
         let first = consumer.poll(LONG).await.unwrap();
         assert_eq!(values(&first), (0..7).collect::<Vec<i64>>(), "{mode}");
         let position = consumer.position(&partition(0)).unwrap();
@@ -124,15 +140,13 @@ async fn a_poll_returns_at_most_max_poll_records_and_the_next_goes_on() {
 #[tokio::test]
 async fn seeking_goes_to_an_offset_a_time_the_start_and_the_end() {
     for mode in MODES {
-        let broker = FakeBroker::start(&[("orders", 1)]).await;
-        fill(&broker, 0, 0..100).await;
+        let broker = broker_with(1, 0..100).await;
         broker.change(|state| {
             let topic = state.topics.get_mut("orders").unwrap();
             topic.partitions[0].cut_start(Offset::new(10));
         });
-        let mut consumer = Consumer::new(&config(&broker, mode)).await.unwrap();
+        let mut consumer = reading(&config(&broker, mode), &[0]).await;
         let it = partition(0);
-        consumer.assign(std::slice::from_ref(&it)).await.unwrap();
         for (to, first) in [
             (SeekTo::Offset(Offset::new(42)), 42),
             (SeekTo::Beginning, 10),
@@ -157,18 +171,15 @@ async fn seeking_goes_to_an_offset_a_time_the_start_and_the_end() {
 #[tokio::test]
 async fn a_position_outside_the_log_is_reset_or_reported() {
     for mode in MODES {
-        let broker = FakeBroker::start(&[("orders", 1)]).await;
-        fill(&broker, 0, 0..10).await;
+        let broker = broker_with(1, 0..10).await;
         let it = partition(0);
         let beyond = SeekTo::Offset(Offset::new(500));
-        let mut consumer = Consumer::new(&config(&broker, mode)).await.unwrap();
-        consumer.assign(std::slice::from_ref(&it)).await.unwrap();
+        let mut consumer = reading(&config(&broker, mode), &[0]).await;
         consumer.seek(&it, beyond).await.unwrap();
         assert_eq!(values(&poll(&mut consumer, 10).await)[0], 0, "{mode}");
 
         let config = config(&broker, mode).set("auto.offset.reset", "none");
-        let mut consumer = Consumer::new(&config).await.unwrap();
-        consumer.assign(std::slice::from_ref(&it)).await.unwrap();
+        let mut consumer = reading(&config, &[0]).await;
         let error = consumer.poll(LONG).await.unwrap_err();
         assert!(matches!(error, ConsumeError::NoPosition { .. }), "{error}");
         consumer.seek(&it, beyond).await.unwrap();
@@ -206,19 +217,13 @@ async fn a_seek_among_many_partitions_drops_the_error_of_its_own_alone() {
 #[tokio::test]
 async fn a_log_that_was_cut_back_is_read_on_from_there() {
     for mode in MODES {
-        let mut broker = FakeBroker::start(&[("orders", 1)]).await;
-        fill(&broker, 0, 0..10).await;
+        let mut broker = broker_with(1, 0..10).await;
         let end = broker.state().topics["orders"].partitions[0].end;
         fill(&broker, 0, 10..20).await;
         let config = config(&broker, mode).set("auto.offset.reset", "latest");
         let it = partition(0);
-        let (mut reader, mut waiter) = (
-            Consumer::new(&config).await.unwrap(),
-            Consumer::new(&config).await.unwrap(),
-        );
-        for consumer in [&mut reader, &mut waiter] {
-            consumer.assign(std::slice::from_ref(&it)).await.unwrap();
-        }
+        let mut reader = reading(&config, &[0]).await;
+        let mut waiter = reading(&config, &[0]).await;
         reader.seek(&it, SeekTo::Beginning).await.unwrap();
         poll(&mut reader, 20).await;
         // This one has a position and has read nothing.
@@ -241,16 +246,14 @@ async fn a_log_that_was_cut_back_is_read_on_from_there() {
 #[tokio::test]
 async fn a_position_that_the_log_reaches_is_kept_whatever_its_epoch() {
     for mode in MODES {
-        let broker = FakeBroker::start(&[("orders", 1)]).await;
-        fill(&broker, 0, 0..100).await;
+        let broker = broker_with(1, 0..100).await;
         // The position comes with the epoch of a leader that has written nothing.
         broker.change(|state| {
             let log = &mut state.topics.get_mut("orders").unwrap().partitions[0];
             log.earlier_epoch = Some((log.leader_epoch, log.end));
             log.leader_epoch = LeaderEpoch::new(3);
         });
-        let mut consumer = Consumer::new(&config(&broker, mode)).await.unwrap();
-        consumer.assign(&[partition(0)]).await.unwrap();
+        let mut consumer = reading(&config(&broker, mode), &[0]).await;
         let records = poll(&mut consumer, 100).await;
         assert_eq!(values(&records), (0..100).collect::<Vec<i64>>(), "{mode}");
     }
@@ -259,12 +262,10 @@ async fn a_position_that_the_log_reaches_is_kept_whatever_its_epoch() {
 #[tokio::test]
 async fn a_damaged_batch_is_an_error_and_never_a_record() {
     for mode in MODES {
-        let broker = FakeBroker::start(&[("orders", 1)]).await;
-        fill(&broker, 0, 0..10).await;
+        let broker = broker_with(1, 0..10).await;
         broker.change(|state| state.script.damage_reads = true);
-        let mut consumer = Consumer::new(&config(&broker, mode)).await.unwrap();
+        let mut consumer = reading(&config(&broker, mode), &[0]).await;
         let it = partition(0);
-        consumer.assign(std::slice::from_ref(&it)).await.unwrap();
         // The last byte of each answer is wrong: the last of its batches is damaged, those before it are sound.
         let mut seen = Vec::new();
         let error = loop {
@@ -301,14 +302,12 @@ fn flip_codec(broker: &FakeBroker, batch: usize) {
 
 /// A consumer that has fetched several portions of 1,000 records, one batch of which it cannot read.
 async fn behind_an_unreadable_batch(mode: &str, batch: usize) -> (FakeBroker, Consumer) {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    fill(&broker, 0, 0..1000).await;
+    let broker = broker_with(1, 0..1000).await;
     flip_codec(&broker, batch);
     let config = config(&broker, mode)
         .set("check.crcs", false)
         .set("max.partition.fetch.bytes", 1024);
-    let mut consumer = Consumer::new(&config).await.unwrap();
-    consumer.assign(&[partition(0)]).await.unwrap();
+    let consumer = reading(&config, &[0]).await;
     broker.until(|state| state.seen.read > 4096).await;
     // The request may still be in flight, so send a ListOffsets after it as a barrier.
     consumer.end_offsets(&[partition(0)]).await.unwrap();
@@ -352,11 +351,9 @@ async fn an_error_that_waited_behind_records_is_dropped_by_a_seek() {
 #[tokio::test]
 async fn a_lost_connection_or_leader_does_not_lose_or_repeat_a_record() {
     for mode in MODES {
-        let mut broker = FakeBroker::start(&[("orders", 1)]).await;
-        fill(&broker, 0, 0..100).await;
+        let mut broker = broker_with(1, 0..100).await;
         let config = config(&broker, mode).set("max.poll.records", 10);
-        let mut consumer = Consumer::new(&config).await.unwrap();
-        consumer.assign(&[partition(0)]).await.unwrap();
+        let mut consumer = reading(&config, &[0]).await;
         let mut seen = values(&poll(&mut consumer, 10).await);
         broker.stop().await;
         broker.listen().await;
@@ -372,15 +369,10 @@ async fn a_lost_connection_or_leader_does_not_lose_or_repeat_a_record() {
 #[tokio::test]
 async fn a_paused_partition_keeps_its_place_until_it_is_resumed() {
     for mode in MODES {
-        let broker = FakeBroker::start(&[("orders", 2)]).await;
-        fill(&broker, 0, 0..20).await;
+        let broker = broker_with(2, 0..20).await;
         fill(&broker, 1, 0..20).await;
         let config = config(&broker, mode).set("max.poll.records", 5);
-        let mut consumer = Consumer::new(&config).await.unwrap();
-        consumer
-            .assign(&[partition(0), partition(1)])
-            .await
-            .unwrap();
+        let mut consumer = reading(&config, &[0, 1]).await;
         let first = consumer.poll(LONG).await.unwrap();
         let index = first[0].partition.get();
         let (paused, other) = (partition(index), partition(1 - index));
@@ -405,10 +397,8 @@ async fn a_paused_partition_keeps_its_place_until_it_is_resumed() {
 #[tokio::test]
 async fn batches_are_returned_whole_and_decode_to_the_same_records() {
     for mode in MODES {
-        let broker = FakeBroker::start(&[("orders", 1)]).await;
-        fill(&broker, 0, 0..100).await;
-        let mut consumer = Consumer::new(&config(&broker, mode)).await.unwrap();
-        consumer.assign(&[partition(0)]).await.unwrap();
+        let broker = broker_with(1, 0..100).await;
+        let mut consumer = reading(&config(&broker, mode), &[0]).await;
         let mut seen = Vec::new();
         while seen.len() < 100 {
             for batch in consumer.poll_batches(LONG, 3).await.unwrap() {
@@ -424,11 +414,9 @@ async fn batches_are_returned_whole_and_decode_to_the_same_records() {
 #[tokio::test]
 async fn batches_polled_after_single_records_begin_with_the_rest_of_the_open_batch() {
     for mode in MODES {
-        let broker = FakeBroker::start(&[("orders", 1)]).await;
-        fill(&broker, 0, 0..100).await;
+        let broker = broker_with(1, 0..100).await;
         let config = config(&broker, mode).set("max.poll.records", 1);
-        let mut consumer = Consumer::new(&config).await.unwrap();
-        consumer.assign(&[partition(0)]).await.unwrap();
+        let mut consumer = reading(&config, &[0]).await;
         let mut seen = Vec::new();
         let mut begun = 0;
         while seen.len() < 100 {
@@ -454,10 +442,8 @@ async fn batches_polled_after_single_records_begin_with_the_rest_of_the_open_bat
 
 #[tokio::test]
 async fn the_stream_yields_every_record() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    fill(&broker, 0, 0..100).await;
-    let mut consumer = Consumer::new(&config(&broker, "subscribe")).await.unwrap();
-    consumer.assign(&[partition(0)]).await.unwrap();
+    let broker = broker_with(1, 0..100).await;
+    let consumer = reading(&config(&broker, "subscribe"), &[0]).await;
     let stream = consumer.into_stream().take(100);
     pin_mut!(stream);
     let mut expected = 0;
@@ -470,10 +456,8 @@ async fn the_stream_yields_every_record() {
 
 #[tokio::test]
 async fn what_a_dropped_stream_has_not_returned_comes_with_the_next_poll() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    fill(&broker, 0, 0..100).await;
-    let mut consumer = Consumer::new(&config(&broker, "subscribe")).await.unwrap();
-    consumer.assign(&[partition(0)]).await.unwrap();
+    let broker = broker_with(1, 0..100).await;
+    let mut consumer = reading(&config(&broker, "subscribe"), &[0]).await;
     let first: Vec<_> = consumer.stream().take(10).collect().await;
     assert_eq!(first.len(), 10);
     let position = consumer.position(&partition(0)).unwrap();
@@ -484,13 +468,9 @@ async fn what_a_dropped_stream_has_not_returned_comes_with_the_next_poll() {
 
 #[tokio::test]
 async fn a_subscription_grants_credit_only_for_what_was_polled() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    fill(&broker, 0, 0..2000).await;
-    let config = config(&broker, "subscribe")
-        .set("fetch.max.bytes", 4096)
-        .set("max.partition.fetch.bytes", 1024);
-    let mut consumer = Consumer::new(&config).await.unwrap();
-    consumer.assign(&[partition(0)]).await.unwrap();
+    let broker = broker_with(1, 0..2000).await;
+    let config = small_window(&broker, "subscribe");
+    let mut consumer = reading(&config, &[0]).await;
     broker.until(|state| state.seen.pushed >= 4096).await;
     assert!(broker.state().seen.pushed < 4096 + 1024);
     assert_eq!(broker.state().seen.credit_granted, 4096);
@@ -504,11 +484,8 @@ async fn a_subscription_grants_credit_only_for_what_was_polled() {
 async fn an_assignment_that_keeps_changing_does_not_fetch_more_than_its_window() {
     for mode in MODES {
         // Partitions 0 and 2 are led by the same shard.
-        let broker = FakeBroker::start(&[("orders", 3)]).await;
-        fill(&broker, 0, 0..2000).await;
-        let config = config(&broker, mode)
-            .set("fetch.max.bytes", 4096)
-            .set("max.partition.fetch.bytes", 1024);
+        let broker = broker_with(3, 0..2000).await;
+        let config = small_window(&broker, mode);
         let mut consumer = Consumer::new(&config).await.unwrap();
         let both = [partition(0), partition(2)];
         consumer.assign(&both).await.unwrap();
@@ -531,12 +508,8 @@ async fn an_assignment_that_keeps_changing_does_not_fetch_more_than_its_window()
 #[tokio::test]
 async fn a_paused_partition_does_not_keep_its_neighbours_from_being_fetched() {
     for mode in MODES {
-        let broker = FakeBroker::start(&[("orders", 3)]).await;
-        fill(&broker, 0, 0..2000).await;
-        let config = config(&broker, mode)
-            .set("fetch.max.bytes", 4096)
-            .set("max.partition.fetch.bytes", 1024)
-            .set("max.poll.records", 5);
+        let broker = broker_with(3, 0..2000).await;
+        let config = small_window(&broker, mode).set("max.poll.records", 5);
         let mut consumer = Consumer::new(&config).await.unwrap();
         let both = [partition(0), partition(2)];
         consumer.assign(&both).await.unwrap();
@@ -562,11 +535,9 @@ async fn a_paused_partition_does_not_keep_its_neighbours_from_being_fetched() {
 #[tokio::test]
 async fn a_reset_waits_for_the_unread_records_of_a_paused_partition() {
     for mode in MODES {
-        let broker = FakeBroker::start(&[("orders", 1)]).await;
-        fill(&broker, 0, 0..20).await;
+        let broker = broker_with(1, 0..20).await;
         let config = config(&broker, mode).set("max.poll.records", 5);
-        let mut consumer = Consumer::new(&config).await.unwrap();
-        consumer.assign(&[partition(0)]).await.unwrap();
+        let mut consumer = reading(&config, &[0]).await;
         let first = values(&poll(&mut consumer, 5).await);
         assert_eq!(first, (0..5).collect::<Vec<i64>>());
         broker.change(|state| state.script.fetch_errors = [ErrorCode::OffsetOutOfRange].into());
@@ -587,16 +558,12 @@ async fn a_reset_waits_for_the_unread_records_of_a_paused_partition() {
 
 #[tokio::test]
 async fn a_broker_that_pushes_beyond_its_credit_is_left() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    fill(&broker, 0, 0..2000).await;
+    let broker = broker_with(1, 0..2000).await;
     broker.change(|state| state.script.ignore_credit = true);
-    let config = config(&broker, "subscribe")
-        .set("fetch.max.bytes", 4096)
-        .set("max.partition.fetch.bytes", 1024);
+    let config = small_window(&broker, "subscribe");
     let to_shards = |state: &State| state.seen.hellos.iter().flatten().count();
     let before = to_shards(&broker.state());
-    let mut consumer = Consumer::new(&config).await.unwrap();
-    consumer.assign(&[partition(0)]).await.unwrap();
+    let mut consumer = reading(&config, &[0]).await;
     // The client reconnects at once, and fetches when its buffer has capacity again.
     broker.until(|state| to_shards(state) >= before + 2).await;
     broker.change(|state| state.script.ignore_credit = false);
@@ -644,8 +611,7 @@ async fn offsets_are_reported_and_what_does_not_exist_is_named() {
 #[tokio::test]
 async fn a_partition_that_was_just_added_can_be_assigned_at_once() {
     let broker = FakeBroker::start(&[("orders", 2)]).await;
-    let mut consumer = Consumer::new(&config(&broker, "fetch")).await.unwrap();
-    consumer.assign(&[partition(0)]).await.unwrap();
+    let mut consumer = reading(&config(&broker, "fetch"), &[0]).await;
     broker.change(|state| assert!(state.topics.get_mut("orders").unwrap().grow(3)));
     consumer
         .assign(&[partition(0), partition(2)])
@@ -657,8 +623,7 @@ async fn a_partition_that_was_just_added_can_be_assigned_at_once() {
 #[tokio::test]
 async fn metrics_have_the_lag_of_what_was_not_polled() {
     for mode in MODES {
-        let broker = FakeBroker::start(&[("orders", 1)]).await;
-        fill(&broker, 0, 0..30).await;
+        let broker = broker_with(1, 0..30).await;
         let config = config(&broker, mode).set("max.poll.records", 1);
         let mut consumer = Consumer::new(&config).await.unwrap();
         let metrics = consumer.metrics();

@@ -7,12 +7,10 @@ use corelog_client::{
     TopicPartition,
 };
 
+use crate::consuming::partition;
 use crate::coordinator::Group;
 use crate::fake::{BROKER, FakeBroker};
-
-fn partition(index: i32) -> TopicPartition {
-    TopicPartition::new("orders", PartitionIndex::new(index))
-}
+use crate::offsets_in_transactions::commit_pending_offsets;
 
 fn offsets(offsets: &[(i32, i64)]) -> BTreeMap<TopicPartition, CommittedOffset> {
     let offsets = offsets.iter();
@@ -173,17 +171,7 @@ async fn offsets_of_topics_that_do_not_exist_are_rejected_alone() {
 async fn stable_offsets_wait_for_the_transaction_that_holds_one() {
     let (broker, admin) = with_group(|group| group.committed = [(0, 1)].into()).await;
     broker.change(|state| state.transactions.pending = vec![(0, 3)]);
-    let commit = async {
-        broker
-            .until(|state| state.group.unstable_responses >= 2)
-            .await;
-        broker.change(|state| {
-            state
-                .group
-                .committed
-                .extend(state.transactions.pending.drain(..))
-        });
-    };
+    let commit = commit_pending_offsets(&broker);
     let (stable, ()) = tokio::join!(admin.stable_group_offsets("billing"), commit);
     assert_eq!(stable.unwrap(), offsets(&[(0, 3)]));
     broker.change(|state| state.group.has_no_stable_offsets = true);

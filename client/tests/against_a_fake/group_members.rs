@@ -5,18 +5,14 @@ use std::time::Duration;
 
 use corelog_client::{
     ClientConfig, CommittedOffset, ErrorCode, GroupConsumer, GroupError, Listening, Offset,
-    PartitionIndex, Producer, ProducerRecord, Rebalance, RebalanceListener, ShardId,
-    TopicPartition,
+    Producer, Rebalance, RebalanceListener, ShardId, TopicPartition,
 };
 
+use crate::consuming::{LONG, partition};
 use crate::fake::FakeBroker;
+use crate::producing::to;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
-const LONG: Duration = Duration::from_secs(20);
-
-fn partition(index: i32) -> TopicPartition {
-    TopicPartition::new("orders", PartitionIndex::new(index))
-}
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 pub(crate) fn config(broker: &FakeBroker) -> ClientConfig {
     broker
@@ -26,12 +22,17 @@ pub(crate) fn config(broker: &FakeBroker) -> ClientConfig {
         .set("enable.auto.commit", false)
 }
 
+/// Commits by itself, but never because the interval has passed.
+pub(crate) fn auto_committing(broker: &FakeBroker) -> ClientConfig {
+    config(broker)
+        .set("enable.auto.commit", true)
+        .set("auto.commit.interval.ms", 3_600_000)
+}
+
 async fn fill(broker: &FakeBroker, index: i32, records: usize) {
     let producer = Producer::new(&broker.config()).await.unwrap();
     for _ in 0..records {
-        let record = ProducerRecord::to("orders")
-            .partition(PartitionIndex::new(index))
-            .value("v");
+        let record = to(index).value("v");
         producer.send(record).await.unwrap().await.unwrap();
     }
 }
@@ -50,6 +51,14 @@ pub(crate) async fn member(config: &ClientConfig) -> GroupConsumer {
     let mut consumer = GroupConsumer::new(config).await.unwrap();
     consumer.subscribe(["orders"]).unwrap();
     consumer
+}
+
+/// The group's only member, when it has read all records of these partitions.
+pub(crate) async fn caught_up(assigned: &[i32]) -> (FakeBroker, GroupConsumer) {
+    let broker = broker_assigning(assigned).await;
+    let mut consumer = member(&config(&broker)).await;
+    read(&mut consumer, 10 * assigned.len()).await;
+    (broker, consumer)
 }
 
 /// Polls until `wanted`, and returns partition and offset of what came.
@@ -132,9 +141,7 @@ async fn polls_that_do_not_wait_get_there_too() {
 
 #[tokio::test]
 async fn a_commit_of_an_old_epoch_is_sent_again_with_the_new_one() {
-    let broker = broker_assigning(&[0]).await;
-    let mut consumer = member(&config(&broker)).await;
-    read(&mut consumer, 10).await;
+    let (broker, consumer) = caught_up(&[0]).await;
     broker.change(|state| state.group.epoch = 2);
     consumer.commit().await.unwrap();
     assert_eq!(committed(&broker, 0), Some(10));
@@ -150,9 +157,7 @@ async fn a_commit_goes_on_while_the_coordinator_is_not_to_be_had() {
         ErrorCode::NotCoordinator,
         ErrorCode::RequestTimedOut,
     ] {
-        let broker = broker_assigning(&[0]).await;
-        let mut consumer = member(&config(&broker)).await;
-        read(&mut consumer, 10).await;
+        let (broker, consumer) = caught_up(&[0]).await;
         broker.change(|state| state.group.commit_errors = [code, code].into());
         consumer.commit().await.unwrap();
         assert_eq!(committed(&broker, 0), Some(10), "{code}");
@@ -161,9 +166,7 @@ async fn a_commit_goes_on_while_the_coordinator_is_not_to_be_had() {
 
 #[tokio::test]
 async fn a_partition_that_cannot_be_committed_is_named_and_the_others_are_committed() {
-    let broker = broker_assigning(&[0, 1]).await;
-    let mut consumer = member(&config(&broker)).await;
-    read(&mut consumer, 20).await;
+    let (broker, consumer) = caught_up(&[0, 1]).await;
     broker.change(|state| {
         state.group.partition_errors = [ErrorCode::OffsetMetadataTooLarge].into();
     });
@@ -179,9 +182,7 @@ async fn a_partition_that_cannot_be_committed_is_named_and_the_others_are_commit
 
 #[tokio::test]
 async fn a_coordinator_that_moved_is_looked_up_again() {
-    let broker = broker_assigning(&[0]).await;
-    let mut consumer = member(&config(&broker)).await;
-    read(&mut consumer, 10).await;
+    let (broker, consumer) = caught_up(&[0]).await;
     let lookups = broker.state().group.lookups;
     broker.change(|state| state.group.shard = ShardId::new(0));
     consumer.commit().await.unwrap();
@@ -277,10 +278,7 @@ async fn nothing_of_a_lost_partition_is_read_any_more() {
 #[tokio::test]
 async fn a_revoked_partition_is_committed_and_read_no_more_before_it_is_given_up() {
     let broker = broker_assigning(&[0, 1]).await;
-    let config = config(&broker)
-        .set("enable.auto.commit", true)
-        .set("auto.commit.interval.ms", 3_600_000)
-        .set("max.poll.records", 3);
+    let config = auto_committing(&broker).set("max.poll.records", 3);
     let mut consumer = member(&config).await;
     let heard = Heard::default();
     consumer.set_rebalance_listener(heard.clone());
@@ -313,10 +311,7 @@ async fn a_revoked_partition_is_committed_and_read_no_more_before_it_is_given_up
 async fn while_a_revoked_partition_is_being_committed_only_the_others_are_read() {
     let broker = broker_assigning(&[0, 1]).await;
     fill(&broker, 1, 200).await;
-    let config = config(&broker)
-        .set("enable.auto.commit", true)
-        .set("auto.commit.interval.ms", 3_600_000)
-        .set("max.poll.records", 3);
+    let config = auto_committing(&broker).set("max.poll.records", 3);
     let mut consumer = member(&config).await;
     let of_second = |read: &[(i32, i64)]| read.iter().filter(|(index, _)| *index == 1).count();
     let mut all = poll_until(&mut consumer, |_, read| of_second(read) > 0).await;
@@ -345,9 +340,7 @@ async fn while_a_revoked_partition_is_being_committed_only_the_others_are_read()
 
 #[tokio::test]
 async fn what_the_caller_asked_to_be_committed_is_committed_before_a_partition_is_given_up() {
-    let broker = broker_assigning(&[0, 1]).await;
-    let mut consumer = member(&config(&broker)).await;
-    read(&mut consumer, 20).await;
+    let (broker, mut consumer) = caught_up(&[0, 1]).await;
     broker.change(|state| state.group.hold_commits = true);
     let commit = |offset| {
         let offset = CommittedOffset::from(Offset::new(offset));
@@ -376,9 +369,7 @@ async fn what_the_caller_asked_to_be_committed_is_committed_before_a_partition_i
 async fn closing_commits_and_then_leaves() {
     for (instance, epoch) in [(None, -1), (Some("one"), -2)] {
         let broker = broker_assigning(&[0]).await;
-        let mut config = config(&broker)
-            .set("enable.auto.commit", true)
-            .set("auto.commit.interval.ms", 3_600_000);
+        let mut config = auto_committing(&broker);
         if let Some(instance) = instance {
             config = config.set("group.instance.id", instance);
         }

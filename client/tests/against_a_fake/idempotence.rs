@@ -2,21 +2,20 @@
 //! checks sequence numbers like a real broker.
 
 use corelog_client::{ErrorCode, ProduceError, Producer};
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::fake::FakeBroker;
 use crate::log::Topic;
-use crate::producing::{numbered, offsets, send_all};
+use crate::producing::{numbered, offsets, producer_with, send_all, start, write_all};
 
 #[tokio::test]
 async fn a_response_lost_on_the_way_writes_no_record_twice() {
     let broker = FakeBroker::start(&[("orders", 1)]).await;
     broker.change(|state| state.script.lose_after_append = 3);
-    let producer = Producer::new(&broker.config()).await.unwrap();
-    let deliveries = send_all(&producer, "orders", &numbered(3)).await;
-    let acknowledged = try_join_all(deliveries).await.unwrap();
+    let producer = producer_with(&broker, &[]).await;
+    let acknowledged = write_all(&producer, &numbered(3)).await.unwrap();
     assert_eq!(offsets(&acknowledged), [0, 1, 2]);
     assert_eq!(broker.values("orders", 0), numbered(3));
     assert_eq!(broker.state().seen.raised_epochs, 0);
@@ -27,13 +26,12 @@ async fn a_batch_rejected_for_good_leaves_the_others_in_order() {
     let broker = FakeBroker::start(&[("orders", 1)]).await;
     let values = numbered(300);
     broker.change(|state| state.script.invalid_value = Some(values[150].clone()));
-    let config = broker.config().set("batch.size", 300).set("linger.ms", 0);
-    let producer = Producer::new(&config).await.unwrap();
+    let producer = producer_with(&broker, &[("batch.size", "300"), ("linger.ms", "0")]).await;
     // While the first request is under way the others wait, and then they travel together.
     broker.change(|state| state.script.hold_produce = true);
-    let mut deliveries = send_all(&producer, "orders", &values[..1]).await;
+    let mut deliveries = send_all(&producer, &values[..1]).await;
     broker.until(|state| state.seen.produce_waiting == 1).await;
-    deliveries.extend(send_all(&producer, "orders", &values[1..]).await);
+    deliveries.extend(send_all(&producer, &values[1..]).await);
     broker.change(|state| state.script.hold_produce = false);
     let results = join_all(deliveries).await;
     let rejected = results.iter().filter(|result| result.is_err()).count();
@@ -53,14 +51,13 @@ async fn a_batch_rejected_for_good_leaves_the_others_in_order() {
 
 #[tokio::test]
 async fn a_single_batch_rejected_for_good_needs_no_new_epoch() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    let producer = Producer::new(&broker.config()).await.unwrap();
+    let (broker, producer) = start(1, &[]).await;
     for (round, is_refused) in [false, true, false].into_iter().enumerate() {
         if is_refused {
             broker.change(|state| state.script.produce_errors = [ErrorCode::InvalidRecord].into());
         }
         let values = vec![format!("round {round}")];
-        let sent = try_join_all(send_all(&producer, "orders", &values).await).await;
+        let sent = write_all(&producer, &values).await;
         assert_eq!(sent.is_err(), is_refused);
     }
     assert_eq!(broker.values("orders", 0), ["round 0", "round 2"]);
@@ -87,7 +84,7 @@ async fn under_any_network_faults_each_record_is_written_once_and_in_order_or_re
         let values = numbered(1000);
         let mut deliveries = Vec::new();
         for part in values.chunks(50) {
-            deliveries.extend(send_all(&producer, "orders", part).await);
+            deliveries.extend(send_all(&producer, part).await);
             broker.change(|state| match random.random_range(0..5) {
                 0 => state.script.lose_after_append = random.random_range(1..4),
                 1 => {
@@ -142,11 +139,9 @@ async fn under_any_network_faults_each_record_is_written_once_and_in_order_or_re
 /// Its parts would be other batches to the broker.
 #[tokio::test]
 async fn a_batch_that_may_be_written_is_not_split() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    let config = broker.config().set("linger.ms", 1_000);
-    let producer = Producer::new(&config).await.unwrap();
+    let (broker, producer) = start(1, &[("linger.ms", "1000")]).await;
     let values = numbered(10);
-    let deliveries = send_all(&producer, "orders", &values).await;
+    let deliveries = send_all(&producer, &values).await;
     broker.change(|state| {
         state.script.lose_after_append = 1;
         state.script.max_batch_bytes_after_loss = Some(100);
@@ -163,7 +158,7 @@ async fn a_batch_that_may_be_written_is_not_split() {
     }
     assert_eq!(broker.values("orders", 0), values);
     broker.change(|state| state.script.max_batch_bytes = None);
-    let more = send_all(&producer, "orders", &["next".to_owned()]).await;
+    let more = send_all(&producer, &["next".to_owned()]).await;
     producer.flush().await.unwrap();
     join_all(more).await.pop().unwrap().unwrap();
     assert_eq!(broker.values("orders", 0).len(), 11);
@@ -173,20 +168,19 @@ async fn a_batch_that_may_be_written_is_not_split() {
 /// failed with a retriable error.
 #[tokio::test]
 async fn a_topic_that_was_made_again_gets_its_first_batch_alone() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    let config = broker
-        .config()
-        .set("batch.size", 0)
-        .set("linger.ms", 0)
-        .set("metadata.max.age.ms", 100);
-    let producer = Producer::new(&config).await.unwrap();
-    join_all(send_all(&producer, "orders", &numbered(3)).await).await;
+    let settings = [
+        ("batch.size", "0"),
+        ("linger.ms", "0"),
+        ("metadata.max.age.ms", "100"),
+    ];
+    let (broker, producer) = start(1, &settings).await;
+    join_all(send_all(&producer, &numbered(3)).await).await;
     broker.change(|state| {
         state.topics.insert("orders".to_owned(), Topic::new(1));
         state.script.hold_produce = true;
     });
     broker.until_metadata_is_fresh().await;
-    let deliveries = send_all(&producer, "orders", &numbered(20)).await;
+    let deliveries = send_all(&producer, &numbered(20)).await;
     broker.until(|state| state.seen.produce_waiting > 0).await;
     broker.until_metadata_is_fresh().await;
     assert_eq!(broker.state().seen.most_produce_waiting, 1);

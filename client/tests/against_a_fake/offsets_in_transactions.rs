@@ -4,14 +4,15 @@ use std::time::Duration;
 
 use corelog_client::{
     ClientConfig, Consumer, ErrorCode, GroupConsumer, GroupError, GroupOffsets, Offset,
-    PartitionIndex, Producer, ProducerRecord, Remedy, TopicPartition, TransactionError,
+    PartitionIndex, Producer, Remedy, TopicPartition, TransactionError,
 };
 use corelog_protocol::TransactionOutcome::Commit;
 
+use crate::consuming::partition;
 use crate::fake::FakeBroker;
+use crate::group_members::{self, POLL_INTERVAL, member};
+use crate::producing::{producer_with, write_all};
 use crate::transactions::{config, ended};
-
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Partition 0 of `orders` holds 0 to 4, and is the member's.
 pub(crate) async fn broker() -> FakeBroker {
@@ -22,31 +23,14 @@ pub(crate) async fn broker() -> FakeBroker {
 }
 
 async fn fill(broker: &FakeBroker, numbers: std::ops::Range<i32>) {
-    let producer = Producer::new(&broker.config().set("linger.ms", 0))
-        .await
-        .unwrap();
+    let producer = producer_with(broker, &[("linger.ms", "0")]).await;
     for number in numbers {
-        let record = ProducerRecord::to("orders").partition(PartitionIndex::ZERO);
-        producer
-            .send(record.value(number.to_string()))
-            .await
-            .unwrap()
-            .await
-            .unwrap();
+        write_all(&producer, &[number.to_string()]).await.unwrap();
     }
 }
 
 fn reading(broker: &FakeBroker) -> ClientConfig {
-    (broker.config().set("group.id", "billing"))
-        .set("auto.offset.reset", "earliest")
-        .set("isolation.level", "read_committed")
-        .set("enable.auto.commit", false)
-}
-
-async fn member(config: &ClientConfig) -> GroupConsumer {
-    let mut consumer = GroupConsumer::new(config).await.unwrap();
-    consumer.subscribe(["orders"]).unwrap();
-    consumer
+    group_members::config(broker).set("isolation.level", "read_committed")
 }
 
 async fn read(consumer: &mut GroupConsumer, records: usize) -> Vec<i64> {
@@ -70,6 +54,19 @@ async fn processed(broker: &FakeBroker) -> (GroupConsumer, Producer) {
 
 pub(crate) fn offset(broker: &FakeBroker) -> Option<i64> {
     broker.state().group.committed.get(&0).copied()
+}
+
+/// Ends the transaction that holds offsets, once a client has asked for them twice in vain.
+pub(crate) async fn commit_pending_offsets(broker: &FakeBroker) {
+    broker
+        .until(|state| state.group.unstable_responses >= 2)
+        .await;
+    broker.change(|state| {
+        state
+            .group
+            .committed
+            .extend(state.transactions.pending.drain(..))
+    });
 }
 
 #[tokio::test]
@@ -97,8 +94,8 @@ async fn tied_offsets_are_sent_even_if_unchanged_until_the_partition_is_released
     let broker = broker().await;
     let (mut consumer, producer) = processed(&broker).await;
     producer.commit().await.unwrap();
-    let owned = TopicPartition::new("orders", PartitionIndex::ZERO);
-    let other = TopicPartition::new("orders", PartitionIndex::new(1));
+    let owned = partition(0);
+    let other = partition(1);
     let commit = async |consumer: &GroupConsumer, partition: &TopicPartition| {
         let offsets = [(partition.clone(), Offset::new(5).into())];
         producer.begin()?;
@@ -124,7 +121,7 @@ async fn tied_offsets_are_sent_even_if_unchanged_until_the_partition_is_released
 async fn a_standalone_consumer_resumes_at_a_committed_offset_and_knows_the_end_while_connected() {
     let mut broker = broker().await;
     let mut consumer = Consumer::new(&broker.config()).await.unwrap();
-    let partitions = [TopicPartition::new("orders", PartitionIndex::ZERO)];
+    let partitions = [partition(0)];
     let (partition, committed) = (&partitions[0], Offset::new(3).into());
     consumer.assign(&partitions).await.unwrap();
     consumer
@@ -151,10 +148,7 @@ async fn a_standalone_consumer_resumes_at_a_committed_offset_and_knows_the_end_w
 async fn a_partition_that_went_and_came_back_fails_the_transaction_that_had_read_it() {
     let broker = broker().await;
     let (mut consumer, producer) = processed(&broker).await;
-    broker.change(|state| state.group.assigned.clear());
-    while !consumer.assignment().is_empty() {
-        consumer.poll(POLL_INTERVAL).await.unwrap();
-    }
+    give_up_all(&broker, &mut consumer, false).await;
     broker.change(|state| state.group.assigned = vec![0]);
     assert_eq!(read(&mut consumer, 5).await, [0, 1, 2, 3, 4]);
     producer.commit_offsets(consumer.offsets()).unwrap();
@@ -189,7 +183,7 @@ async fn rewind_goes_to_the_committed_offset_or_to_where_the_member_began() {
     let broker = broker().await;
     let producer = Producer::new(&config(&broker)).await.unwrap();
     let mut consumer = member(&reading(&broker).set("auto.offset.reset", "latest")).await;
-    let partition = TopicPartition::new("orders", PartitionIndex::ZERO);
+    let partition = partition(0);
     while !matches!(consumer.position(&partition), Ok(Some(_))) {
         consumer.poll(POLL_INTERVAL).await.unwrap();
     }
@@ -210,15 +204,7 @@ async fn a_member_that_reads_committed_waits_for_offsets_that_a_transaction_hold
     let broker = broker().await;
     broker.change(|state| state.transactions.pending = vec![(0, 3)]);
     let mut consumer = member(&reading(&broker)).await;
-    broker
-        .until(|state| state.group.unstable_responses >= 2)
-        .await;
-    broker.change(|state| {
-        state
-            .group
-            .committed
-            .extend(state.transactions.pending.drain(..))
-    });
+    commit_pending_offsets(&broker).await;
     assert_eq!(read(&mut consumer, 2).await, [3, 4]);
 }
 
@@ -307,10 +293,7 @@ async fn a_partition_given_up_with_uncommitted_records_fails_transactions_until_
         );
         broker.change(|state| state.group.assigned = vec![0]);
         read(&mut consumer, 5).await;
-        let end = [(
-            TopicPartition::new("orders", PartitionIndex::ZERO),
-            Offset::new(5).into(),
-        )];
+        let end = [(partition(0), Offset::new(5).into())];
         assert_eq!(
             commit(&producer, consumer.offsets_at(&end)).await,
             Err(Remedy::Abort)

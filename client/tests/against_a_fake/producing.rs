@@ -9,18 +9,54 @@ use corelog_client::{
 use corelog_protocol::partition_for_key;
 use futures_util::future::try_join_all;
 
+use crate::async_consumers::single_threaded;
 use crate::fake::FakeBroker;
 use crate::log::Topic;
 
-pub(crate) async fn send_all(producer: &Producer, topic: &str, values: &[String]) -> Vec<Delivery> {
+/// A broker with this many partitions of `orders`, and its producer.
+pub(crate) async fn start(partitions: i32, settings: &[(&str, &str)]) -> (FakeBroker, Producer) {
+    let broker = FakeBroker::start(&[("orders", partitions)]).await;
+    let producer = producer_with(&broker, settings).await;
+    (broker, producer)
+}
+
+pub(crate) async fn producer_with(broker: &FakeBroker, settings: &[(&str, &str)]) -> Producer {
+    let mut config = broker.config();
+    for (name, value) in settings {
+        config = config.set(*name, value);
+    }
+    Producer::new(&config).await.unwrap()
+}
+
+/// An empty record for this partition of `orders`.
+pub(crate) fn to<'a>(partition: i32) -> ProducerRecord<'a> {
+    ProducerRecord::to("orders").partition(PartitionIndex::new(partition))
+}
+
+/// Sends the values to partition 0.
+pub(crate) async fn send_all(producer: &Producer, values: &[String]) -> Vec<Delivery> {
+    send_as(producer, to(0), values).await
+}
+
+/// Sends `record` once with each of the values.
+async fn send_as(
+    producer: &Producer,
+    record: ProducerRecord<'_>,
+    values: &[String],
+) -> Vec<Delivery> {
     let mut deliveries = Vec::new();
     for value in values {
-        let record = ProducerRecord::to(topic)
-            .partition(PartitionIndex::new(0))
-            .value(value);
-        deliveries.push(producer.send(record).await.unwrap());
+        deliveries.push(producer.send(record.value(value)).await.unwrap());
     }
     deliveries
+}
+
+/// Sends the values to partition 0, and waits for their acknowledgements.
+pub(crate) async fn write_all(
+    producer: &Producer,
+    values: &[String],
+) -> Result<Vec<RecordMetadata>, ProduceError> {
+    try_join_all(send_all(producer, values).await).await
 }
 
 pub(crate) fn numbered(count: usize) -> Vec<String> {
@@ -36,13 +72,9 @@ pub(crate) fn offsets(acknowledged: &[RecordMetadata]) -> Vec<i64> {
 
 #[tokio::test]
 async fn every_record_is_acknowledged_with_its_own_offset_and_in_order() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    let producer = Producer::new(&broker.config().set("batch.size", 1000))
-        .await
-        .unwrap();
+    let (broker, producer) = start(1, &[("batch.size", "1000")]).await;
     let values = numbered(500);
-    let deliveries = send_all(&producer, "orders", &values).await;
-    let acknowledged = try_join_all(deliveries).await.unwrap();
+    let acknowledged = write_all(&producer, &values).await.unwrap();
     assert_eq!(offsets(&acknowledged), (0..500).collect::<Vec<i64>>());
     assert_eq!(broker.values("orders", 0), values);
     let metrics = producer.metrics();
@@ -60,8 +92,7 @@ async fn every_record_is_acknowledged_with_its_own_offset_and_in_order() {
 
 #[tokio::test]
 async fn records_of_one_key_go_to_kafkas_partition_over_the_owning_cores_connection() {
-    let broker = FakeBroker::start(&[("orders", 8)]).await;
-    let producer = Producer::new(&broker.config()).await.unwrap();
+    let (broker, producer) = start(8, &[]).await;
     let mut deliveries = Vec::new();
     for number in 0..200 {
         let key = format!("key {}", number % 20);
@@ -89,15 +120,8 @@ async fn records_of_one_key_go_to_kafkas_partition_over_the_owning_cores_connect
 
 #[tokio::test]
 async fn records_without_a_key_stick_to_a_partition_per_batch_and_reach_all() {
-    let broker = FakeBroker::start(&[("orders", 4)]).await;
-    let producer = Producer::new(&broker.config().set("batch.size", 500))
-        .await
-        .unwrap();
-    let mut deliveries = Vec::new();
-    for value in numbered(2000) {
-        let record = ProducerRecord::to("orders").value(&value);
-        deliveries.push(producer.send(record).await.unwrap());
-    }
+    let (broker, producer) = start(4, &[("batch.size", "500")]).await;
+    let deliveries = send_as(&producer, ProducerRecord::to("orders"), &numbered(2000)).await;
     let changes = deliveries
         .windows(2)
         .filter(|pair| pair[0].partition() != pair[1].partition())
@@ -118,15 +142,8 @@ async fn records_without_a_key_stick_to_a_partition_per_batch_and_reach_all() {
 
 #[tokio::test]
 async fn round_robin_spreads_single_records() {
-    let broker = FakeBroker::start(&[("orders", 4)]).await;
-    let producer = Producer::new(&broker.config().set("partitioner", "round_robin"))
-        .await
-        .unwrap();
-    let mut deliveries = Vec::new();
-    for value in numbered(40) {
-        let record = ProducerRecord::to("orders").value(&value);
-        deliveries.push(producer.send(record).await.unwrap());
-    }
+    let (broker, producer) = start(4, &[("partitioner", "round_robin")]).await;
+    let deliveries = send_as(&producer, ProducerRecord::to("orders"), &numbered(40)).await;
     try_join_all(deliveries).await.unwrap();
     for partition in 0..4 {
         assert_eq!(broker.values("orders", partition).len(), 10);
@@ -135,19 +152,14 @@ async fn round_robin_spreads_single_records() {
 
 #[tokio::test]
 async fn round_robin_leaves_out_nobody_while_records_wait_for_memory() {
-    let broker = FakeBroker::start(&[("orders", 4)]).await;
-    let config = broker
-        .config()
-        .set("partitioner", "round_robin")
-        .set("buffer.memory", 32 << 10)
-        .set("batch.size", 1 << 10);
-    let producer = Producer::new(&config).await.unwrap();
-    let value = "x".repeat(900);
-    let mut deliveries = Vec::new();
-    for _ in 0..400 {
-        let record = ProducerRecord::to("orders").value(&value);
-        deliveries.push(producer.send(record).await.unwrap());
-    }
+    let settings = [
+        ("partitioner", "round_robin"),
+        ("buffer.memory", "32768"),
+        ("batch.size", "1024"),
+    ];
+    let (broker, producer) = start(4, &settings).await;
+    let values = vec!["x".repeat(900); 400];
+    let deliveries = send_as(&producer, ProducerRecord::to("orders"), &values).await;
     try_join_all(deliveries).await.unwrap();
     for partition in 0..4 {
         assert_eq!(broker.values("orders", partition).len(), 100);
@@ -169,9 +181,7 @@ async fn a_custom_partitioner_places_what_names_no_partition() {
         producer.send(record).await.unwrap().await.unwrap();
         assert_eq!(broker.values("orders", partition), [key]);
     }
-    let named = ProducerRecord::to("orders")
-        .partition(PartitionIndex::new(1))
-        .value("named");
+    let named = to(1).value("named");
     producer.send(named).await.unwrap().await.unwrap();
     assert_eq!(broker.values("orders", 1), ["named"]);
     let beyond = producer.send(ProducerRecord::to("orders").key("4")).await;
@@ -183,8 +193,7 @@ async fn a_custom_partitioner_places_what_names_no_partition() {
 
 #[tokio::test]
 async fn an_owning_record_is_sent_as_a_borrowing_one() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    let producer = Producer::new(&broker.config()).await.unwrap();
+    let (broker, producer) = start(1, &[]).await;
     // The first waits for the topic's metadata, the second does not.
     for number in 0..2 {
         let record = ProducerRecord::to("orders")
@@ -200,9 +209,7 @@ async fn an_owning_record_is_sent_as_a_borrowing_one() {
 
 #[tokio::test]
 async fn latencies_are_those_of_what_was_acknowledged() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    let config = broker.config().set("linger.ms", 20);
-    let producer = Producer::new(&config).await.unwrap();
+    let (_broker, producer) = start(1, &[("linger.ms", "20")]).await;
     assert_eq!(producer.metrics().latency, DeliveryLatency::default());
     let start = std::time::Instant::now();
     let record = ProducerRecord::to("orders").value("v");
@@ -216,12 +223,12 @@ async fn latencies_are_those_of_what_was_acknowledged() {
 async fn a_full_memory_makes_send_wait_and_then_fail() {
     let broker = FakeBroker::start(&[("orders", 1)]).await;
     broker.change(|state| state.script.hold_produce = true);
-    let config = broker
-        .config()
-        .set("buffer.memory", 32 << 10)
-        .set("batch.size", 8 << 10)
-        .set("max.block.ms", 50);
-    let producer = Producer::new(&config).await.unwrap();
+    let settings = [
+        ("buffer.memory", "32768"),
+        ("batch.size", "8192"),
+        ("max.block.ms", "50"),
+    ];
+    let producer = producer_with(&broker, &settings).await;
     let value = "x".repeat(7 << 10);
     let record = ProducerRecord::to("orders").value(&value);
     let mut deliveries = Vec::new();
@@ -244,15 +251,13 @@ async fn a_full_memory_makes_send_wait_and_then_fail() {
 
 #[tokio::test]
 async fn batches_that_wait_for_the_same_partition_go_in_one_request() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    let config = broker.config().set("batch.size", 200).set("linger.ms", 0);
-    let producer = Producer::new(&config).await.unwrap();
+    let (broker, producer) = start(1, &[("batch.size", "200"), ("linger.ms", "0")]).await;
     broker.change(|state| state.script.hold_produce = true);
     // Behind the first request of all none is sent before its answer.
-    let first = send_all(&producer, "orders", &numbered(1)).await;
+    let first = send_all(&producer, &numbered(1)).await;
     broker.until(|state| state.seen.produce_waiting == 1).await;
     let values = numbered(200);
-    let deliveries = send_all(&producer, "orders", &values).await;
+    let deliveries = send_all(&producer, &values).await;
     broker.change(|state| state.script.hold_produce = false);
     try_join_all(first).await.unwrap();
     let acknowledged = try_join_all(deliveries).await.unwrap();
@@ -265,18 +270,16 @@ async fn batches_that_wait_for_the_same_partition_go_in_one_request() {
 
 #[tokio::test]
 async fn no_more_requests_are_under_way_than_allowed() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    let config = broker
-        .config()
-        .set("max.in.flight.requests.per.connection", 3)
-        .set("batch.size", 200);
-    let producer = Producer::new(&config).await.unwrap();
+    let settings = [
+        ("max.in.flight.requests.per.connection", "3"),
+        ("batch.size", "200"),
+    ];
+    let (broker, producer) = start(1, &settings).await;
     // Behind the first batch of all none is sent before the answer.
-    let first = send_all(&producer, "orders", &numbered(1)).await;
-    try_join_all(first).await.unwrap();
+    write_all(&producer, &numbered(1)).await.unwrap();
     broker.change(|state| state.script.hold_produce = true);
     let values = numbered(200);
-    let deliveries = send_all(&producer, "orders", &values).await;
+    let deliveries = send_all(&producer, &values).await;
     broker.until(|state| state.seen.produce_waiting >= 3).await;
     broker.change(|state| state.script.hold_produce = false);
     try_join_all(deliveries).await.unwrap();
@@ -285,9 +288,7 @@ async fn no_more_requests_are_under_way_than_allowed() {
 
 #[tokio::test]
 async fn what_try_send_did_not_take_is_for_send() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    let config = broker.config().set("batch.size", 100_000);
-    let producer = Producer::new(&config).await.unwrap();
+    let (broker, producer) = start(1, &[("batch.size", "100000")]).await;
     let values = numbered(500);
     let mut deliveries = Vec::new();
     let mut not_taken = Vec::new();
@@ -316,9 +317,7 @@ async fn what_try_send_did_not_take_is_for_send() {
 #[tokio::test]
 async fn records_sent_together_go_where_each_alone_would_go() {
     const PARTITIONS: i32 = 4;
-    let broker = FakeBroker::start(&[("orders", PARTITIONS)]).await;
-    let config = broker.config().set("batch.size", 1000);
-    let producer = Producer::new(&config).await.unwrap();
+    let (broker, producer) = start(PARTITIONS, &[("batch.size", "1000")]).await;
     let values: Vec<String> = (0..3000)
         .map(|number| format!("{number} {}", "x".repeat(number * 37 % 400)))
         .collect();
@@ -369,9 +368,7 @@ async fn records_sent_together_go_where_each_alone_would_go() {
 /// A program that lets the producer's tasks run, and asks no more than that of them.
 #[tokio::test]
 async fn try_send_alone_fills_batch_after_batch() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    let config = broker.config().set("batch.size", 1000);
-    let producer = Producer::new(&config).await.unwrap();
+    let (broker, producer) = start(1, &[("batch.size", "1000")]).await;
     producer.partitions_for("orders").await.unwrap();
     let values = numbered(500);
     let mut deliveries = Vec::new();
@@ -391,10 +388,7 @@ async fn try_send_alone_fills_batch_after_batch() {
 
 #[tokio::test]
 async fn a_record_that_can_never_be_sent_is_rejected_at_once() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    let producer = Producer::new(&broker.config().set("max.request.size", 2000))
-        .await
-        .unwrap();
+    let (_broker, producer) = start(1, &[("max.request.size", "2000")]).await;
     let value = "x".repeat(2000);
     let error = producer
         .send(ProducerRecord::to("orders").value(&value))
@@ -404,8 +398,7 @@ async fn a_record_that_can_never_be_sent_is_rejected_at_once() {
         matches!(error, ProduceError::RecordTooLarge { setting: "max.request.size", limit: 2000, size } if size > 2000),
         "{error}"
     );
-    let record = ProducerRecord::to("orders").partition(PartitionIndex::new(1));
-    let error = producer.send(record).await.unwrap_err();
+    let error = producer.send(to(1)).await.unwrap_err();
     assert!(
         matches!(error, ProduceError::NoSuchPartition { partitions: 1, .. }),
         "{error}"
@@ -415,9 +408,7 @@ async fn a_record_that_can_never_be_sent_is_rejected_at_once() {
 /// The cached metadata has not expired, but lacks the new partition.
 #[tokio::test]
 async fn a_partition_that_was_just_added_is_sent_to_at_once() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    let producer = Producer::new(&broker.config()).await.unwrap();
-    let to = |partition| ProducerRecord::to("orders").partition(PartitionIndex::new(partition));
+    let (broker, producer) = start(1, &[]).await;
     producer.send(to(0)).await.unwrap().await.unwrap();
     broker.change(|state| assert!(state.topics.get_mut("orders").unwrap().grow(3)));
     let sent = producer.send(to(2)).await.unwrap().await.unwrap();
@@ -432,9 +423,7 @@ async fn a_partition_that_was_just_added_is_sent_to_at_once() {
 #[tokio::test]
 async fn an_unknown_topic_is_waited_for_and_then_named() {
     let broker = FakeBroker::start(&[]).await;
-    let producer = Producer::new(&broker.config().set("max.block.ms", 60))
-        .await
-        .unwrap();
+    let producer = producer_with(&broker, &[("max.block.ms", "60")]).await;
     let error = producer
         .send(ProducerRecord::to("orders").value("v"))
         .await
@@ -450,10 +439,8 @@ async fn an_unknown_topic_is_waited_for_and_then_named() {
 async fn a_wrong_shard_is_left_after_the_first_hint() {
     let broker = FakeBroker::start(&[("orders", 2)]).await;
     broker.change(|state| state.script.all_on_shard_0 = true);
-    let producer = Producer::new(&broker.config()).await.unwrap();
-    let record = ProducerRecord::to("orders")
-        .partition(PartitionIndex::new(1))
-        .value("v");
+    let producer = producer_with(&broker, &[]).await;
+    let record = to(1).value("v");
     producer.send(record).await.unwrap().await.unwrap();
     broker.change(|state| {
         assert_eq!(state.seen.misrouted, 1);
@@ -465,12 +452,8 @@ async fn a_wrong_shard_is_left_after_the_first_hint() {
 
 #[tokio::test]
 async fn acks_0_resolves_without_an_offset() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    let producer = Producer::new(&broker.config().set("acks", 0))
-        .await
-        .unwrap();
-    let deliveries = send_all(&producer, "orders", &numbered(3)).await;
-    let sent = try_join_all(deliveries).await.unwrap();
+    let (broker, producer) = start(1, &[("acks", "0")]).await;
+    let sent = write_all(&producer, &numbered(3)).await.unwrap();
     assert!(sent.iter().all(|record| record.offset.is_none()));
     broker
         .until(|state| state.topics["orders"].partitions[0].end == Offset::new(3))
@@ -481,12 +464,8 @@ async fn acks_0_resolves_without_an_offset() {
 async fn acks_0_keeps_the_order_when_a_partition_moves_to_another_shard() {
     let broker = FakeBroker::start(&[("orders", 2)]).await;
     broker.change(|state| (state.script.all_on_shard_0, state.script.stall_shard_0) = (true, true));
-    let config = broker
-        .config()
-        .set("acks", 0)
-        .set("metadata.max.age.ms", 100);
-    let producer = Producer::new(&config).await.unwrap();
-    let record = ProducerRecord::to("orders").partition(PartitionIndex::new(1));
+    let producer = producer_with(&broker, &[("acks", "0"), ("metadata.max.age.ms", "100")]).await;
+    let record = to(1);
     let first = producer.send(record.value("first")).await.unwrap();
     first.await.unwrap();
     broker.change(|state| state.script.all_on_shard_0 = false);
@@ -508,29 +487,21 @@ async fn acks_0_keeps_the_order_when_a_partition_moves_to_another_shard() {
 #[tokio::test]
 async fn every_codec_is_read_back() {
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
-        let broker = FakeBroker::start(&[("orders", 1)]).await;
-        let producer = Producer::new(&broker.config().set("compression.type", codec))
-            .await
-            .unwrap();
-        let deliveries = send_all(&producer, "orders", &numbered(100)).await;
-        try_join_all(deliveries).await.unwrap();
+        let (broker, producer) = start(1, &[("compression.type", codec)]).await;
+        write_all(&producer, &numbered(100)).await.unwrap();
         assert_eq!(broker.values("orders", 0), numbered(100), "{codec}");
     }
 }
 
 #[tokio::test]
 async fn flush_does_not_wait_for_the_linger_and_close_rejects_what_comes_later() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    let config = broker
-        .config()
-        .set("linger.ms", 600_000)
-        .set("delivery.timeout.ms", 900_000);
-    let producer = Producer::new(&config).await.unwrap();
-    let deliveries = send_all(&producer, "orders", &numbered(10)).await;
+    let settings = [("linger.ms", "600000"), ("delivery.timeout.ms", "900000")];
+    let (broker, producer) = start(1, &settings).await;
+    let deliveries = send_all(&producer, &numbered(10)).await;
     producer.flush().await.unwrap();
     assert_eq!(broker.values("orders", 0).len(), 10);
     try_join_all(deliveries).await.unwrap();
-    let late = send_all(&producer, "orders", &numbered(1)).await;
+    let late = send_all(&producer, &numbered(1)).await;
     producer.close(Duration::from_secs(10)).await.unwrap();
     try_join_all(late).await.unwrap();
     let error = producer
@@ -544,8 +515,8 @@ async fn flush_does_not_wait_for_the_linger_and_close_rejects_what_comes_later()
 async fn close_fails_what_is_not_acknowledged_in_time() {
     let broker = FakeBroker::start(&[("orders", 1)]).await;
     broker.change(|state| state.script.hold_produce = true);
-    let producer = Producer::new(&broker.config()).await.unwrap();
-    let deliveries = send_all(&producer, "orders", &numbered(1)).await;
+    let producer = producer_with(&broker, &[]).await;
+    let deliveries = send_all(&producer, &numbered(1)).await;
     let error = producer.close(Duration::from_millis(30)).await.unwrap_err();
     assert!(
         matches!(error, ProduceError::FlushTimeout { batches: 1, .. }),
@@ -557,8 +528,7 @@ async fn close_fails_what_is_not_acknowledged_in_time() {
 
 #[tokio::test]
 async fn a_records_own_time_is_kept() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    let producer = Producer::new(&broker.config()).await.unwrap();
+    let (broker, producer) = start(1, &[]).await;
     let record = ProducerRecord::to("orders").value("v");
     let record = record.timestamp(Timestamp::new(1234));
     let acknowledged = producer.send(record).await.unwrap().await.unwrap();
@@ -570,24 +540,21 @@ async fn a_records_own_time_is_kept() {
 
 #[tokio::test]
 async fn a_caller_whose_runtime_ends_takes_none_of_the_producers_tasks_with_it() {
-    let broker = FakeBroker::start(&[("orders", 1)]).await;
-    let config = broker.config().set("request.timeout.ms", 500);
-    let config = config.set("delivery.timeout.ms", 2000);
-    let producer = Producer::new(&config).await.unwrap();
+    let settings = [
+        ("request.timeout.ms", "500"),
+        ("delivery.timeout.ms", "2000"),
+    ];
+    let (broker, producer) = start(1, &settings).await;
     let caller = {
         let producer = producer.clone();
         // The first to send starts the task of the partition's node.
         tokio::task::spawn_blocking(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build()
-                .unwrap();
-            drop(runtime.block_on(send_all(&producer, "orders", &numbered(1))));
+            let runtime = single_threaded();
+            drop(runtime.block_on(send_all(&producer, &numbered(1))));
         })
     };
     caller.await.unwrap();
-    let deliveries = send_all(&producer, "orders", &numbered(1)).await;
-    try_join_all(deliveries).await.unwrap();
+    write_all(&producer, &numbered(1)).await.unwrap();
     assert_eq!(broker.values("orders", 0).len(), 2);
 }
 
@@ -600,19 +567,13 @@ async fn a_topic_that_was_made_again_with_fewer_partitions_has_no_others() {
 }
 
 async fn loses_partitions(max_batch_bytes: Option<usize>) {
-    let broker = FakeBroker::start(&[("orders", 4)]).await;
-    let config = broker.config().set("metadata.max.age.ms", 100);
-    let producer = Producer::new(&config).await.unwrap();
-    let to = |partition| {
-        ProducerRecord::to("orders")
-            .partition(PartitionIndex::new(partition))
-            .value("v")
-    };
-    producer.send(to(3)).await.unwrap().await.unwrap();
+    let (broker, producer) = start(4, &[("metadata.max.age.ms", "100")]).await;
+    let record = |partition| to(partition).value("v");
+    producer.send(record(3)).await.unwrap().await.unwrap();
     broker.change(|state| state.script.hold_produce = true);
     let under_way = [
-        producer.send(to(3)).await.unwrap(),
-        producer.send(to(3)).await.unwrap(),
+        producer.send(record(3)).await.unwrap(),
+        producer.send(record(3)).await.unwrap(),
     ];
     broker.until(|state| state.seen.produce_waiting == 1).await;
     broker.change(|state| {
@@ -633,8 +594,8 @@ async fn loses_partitions(max_batch_bytes: Option<usize>) {
         assert!(has_gone(delivery.await.unwrap_err()));
     }
     broker.change(|state| state.script.max_batch_bytes = None);
-    assert!(has_gone(producer.send(to(3)).await.unwrap_err()));
-    producer.send(to(1)).await.unwrap().await.unwrap();
+    assert!(has_gone(producer.send(record(3)).await.unwrap_err()));
+    producer.send(record(1)).await.unwrap().await.unwrap();
     producer.flush().await.unwrap();
     assert_eq!(producer.metrics().buffered_bytes, 0);
     // Keys go where other producers send them.
@@ -659,11 +620,7 @@ async fn nothing_overtakes_what_went_to_the_partitions_last_leader() {
         state.script.hold_produce = true;
     });
     let producer = Producer::new(&config).await.unwrap();
-    let second = |value| {
-        ProducerRecord::to("orders")
-            .partition(PartitionIndex::new(1))
-            .value(value)
-    };
+    let second = |value| to(1).value(value);
     let one = producer.send(second("one")).await.unwrap();
     broker.until(|state| state.seen.produce_waiting == 1).await;
     broker.change(|state| state.script.all_on_shard_0 = false);
@@ -680,12 +637,12 @@ async fn nothing_overtakes_what_went_to_the_partitions_last_leader() {
 #[tokio::test]
 async fn a_topic_that_is_deleted_holds_up_no_other() {
     let broker = FakeBroker::start(&[("orders", 1), ("payments", 1)]).await;
-    let config = broker
-        .config()
-        .set("linger.ms", 0)
-        .set("request.timeout.ms", 200)
-        .set("delivery.timeout.ms", 400);
-    let producer = Producer::new(&config).await.unwrap();
+    let settings = [
+        ("linger.ms", "0"),
+        ("request.timeout.ms", "200"),
+        ("delivery.timeout.ms", "400"),
+    ];
+    let producer = producer_with(&broker, &settings).await;
     let order = ProducerRecord::to("orders").value("apples");
     let payment = ProducerRecord::to("payments").value("2");
     producer.send(order).await.unwrap().await.unwrap();

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use corelog_client::{ErrorCode, PartitionIndex, ProduceError, Producer, ProducerRecord};
+use corelog_client::{ErrorCode, ProduceError};
 use futures_util::future::try_join_all;
 
 use crate::fake::FakeBroker;
-use crate::producing::{numbered, offsets, send_all};
+use crate::producing::{numbered, offsets, producer_with, send_all, start, to, write_all};
 
 #[tokio::test]
 async fn a_batch_rejected_for_now_goes_again_and_order_is_kept() {
@@ -15,11 +15,9 @@ async fn a_batch_rejected_for_now_goes_again_and_order_is_kept() {
     broker.change(|state| {
         state.script.produce_errors = [ErrorCode::NotEnoughReplicas; 5].into();
     });
-    let config = broker.config().set("batch.size", 300).set("linger.ms", 0);
-    let producer = Producer::new(&config).await.unwrap();
+    let producer = producer_with(&broker, &[("batch.size", "300"), ("linger.ms", "0")]).await;
     let values = numbered(300);
-    let deliveries = send_all(&producer, "orders", &values).await;
-    let acknowledged = try_join_all(deliveries).await.unwrap();
+    let acknowledged = write_all(&producer, &values).await.unwrap();
     assert_eq!(offsets(&acknowledged), (0..300).collect::<Vec<i64>>());
     assert_eq!(broker.values("orders", 0), values);
     assert!(producer.metrics().retries >= 5);
@@ -27,15 +25,11 @@ async fn a_batch_rejected_for_now_goes_again_and_order_is_kept() {
 
 #[tokio::test]
 async fn a_broker_that_goes_away_and_comes_back_gets_every_record() {
-    let mut broker = FakeBroker::start(&[("orders", 2)]).await;
-    let producer = Producer::new(&broker.config().set("linger.ms", 0))
-        .await
-        .unwrap();
-    let first = send_all(&producer, "orders", &numbered(10)).await;
-    try_join_all(first).await.unwrap();
+    let (mut broker, producer) = start(2, &[("linger.ms", "0")]).await;
+    write_all(&producer, &numbered(10)).await.unwrap();
     broker.stop().await;
     let values: Vec<String> = numbered(2000).split_off(10);
-    let deliveries = send_all(&producer, "orders", &values).await;
+    let deliveries = send_all(&producer, &values).await;
     broker.listen().await;
     let acknowledged = try_join_all(deliveries).await.unwrap();
     assert_eq!(acknowledged.len(), values.len());
@@ -46,10 +40,8 @@ async fn a_broker_that_goes_away_and_comes_back_gets_every_record() {
 async fn without_idempotence_a_lost_response_may_write_a_record_twice_but_never_loses_it() {
     let broker = FakeBroker::start(&[("orders", 1)]).await;
     broker.change(|state| state.script.lose_after_append = 1);
-    let config = broker.config().set("enable.idempotence", false);
-    let producer = Producer::new(&config).await.unwrap();
-    let deliveries = send_all(&producer, "orders", &numbered(3)).await;
-    let acknowledged = try_join_all(deliveries).await.unwrap();
+    let producer = producer_with(&broker, &[("enable.idempotence", "false")]).await;
+    let acknowledged = write_all(&producer, &numbered(3)).await.unwrap();
     assert_eq!(offsets(&acknowledged), [3, 4, 5]);
     let twice = [numbered(3), numbered(3)].concat();
     assert_eq!(broker.values("orders", 0), twice);
@@ -61,15 +53,14 @@ async fn a_batch_rejected_for_good_fails_its_records_and_the_next_goes_on() {
     broker.change(|state| {
         state.script.produce_errors = [ErrorCode::MessageTooLarge].into();
     });
-    let producer = Producer::new(&broker.config()).await.unwrap();
-    let rejected = send_all(&producer, "orders", &numbered(1)).await;
-    let error = try_join_all(rejected).await.unwrap_err();
+    let producer = producer_with(&broker, &[]).await;
+    let error = write_all(&producer, &numbered(1)).await.unwrap_err();
     assert!(
         matches!(&error, ProduceError::Broker { code, .. } if *code == ErrorCode::MessageTooLarge),
         "{error}"
     );
-    let next = send_all(&producer, "orders", &numbered(1)).await;
-    assert_eq!(offsets(&try_join_all(next).await.unwrap()), [0]);
+    let next = write_all(&producer, &numbered(1)).await.unwrap();
+    assert_eq!(offsets(&next), [0]);
     assert_eq!(producer.metrics().errors, 1);
 }
 
@@ -78,15 +69,15 @@ async fn a_batch_too_large_for_its_topic_is_split_and_later_ones_are_smaller() {
     for codec in ["none", "zstd"] {
         let broker = FakeBroker::start(&[("orders", 1)]).await;
         broker.change(|state| state.script.max_batch_bytes = Some(500));
-        let config = broker
-            .config()
-            .set("compression.type", codec)
-            .set("max.in.flight.requests.per.connection", 1);
-        let producer = Producer::new(&config).await.unwrap();
+        let settings = [
+            ("compression.type", codec),
+            ("max.in.flight.requests.per.connection", "1"),
+        ];
+        let producer = producer_with(&broker, &settings).await;
         let values: Vec<String> = (0..1000)
             .map(|number| format!("value {number} {:x}", u64::MAX / (number + 1)))
             .collect();
-        let deliveries = send_all(&producer, "orders", &values).await;
+        let deliveries = send_all(&producer, &values).await;
         producer.flush().await.unwrap();
         let acknowledged = try_join_all(deliveries).await.unwrap();
         assert_eq!(offsets(&acknowledged), (0..1000).collect::<Vec<i64>>());
@@ -94,8 +85,7 @@ async fn a_batch_too_large_for_its_topic_is_split_and_later_ones_are_smaller() {
         let rejected = broker.state().seen.too_large;
         assert!(rejected > 1);
 
-        let more = send_all(&producer, "orders", &values).await;
-        try_join_all(more).await.unwrap();
+        write_all(&producer, &values).await.unwrap();
         assert_eq!(broker.state().seen.too_large, rejected, "{codec}");
         assert_eq!(producer.metrics().buffered_bytes, 0);
     }
@@ -105,21 +95,19 @@ async fn a_batch_too_large_for_its_topic_is_split_and_later_ones_are_smaller() {
 async fn requests_and_batches_keep_to_what_the_broker_accepts_in_a_frame() {
     let broker = FakeBroker::start(&[("orders", 8)]).await;
     broker.change(|state| state.script.max_payload = Some(2000));
-    let config = broker
-        .config()
-        .set("linger.ms", 1000)
-        .set("request.timeout.ms", 500)
-        .set("delivery.timeout.ms", 1500);
-    let producer = Producer::new(&config).await.unwrap();
+    let settings = [
+        ("linger.ms", "1000"),
+        ("request.timeout.ms", "500"),
+        ("delivery.timeout.ms", "1500"),
+    ];
+    let producer = producer_with(&broker, &settings).await;
     // One batch fits a frame, those of all partitions do not; then one batch does not.
     for records in [10, 100] {
         let value = "x".repeat(90);
         let mut deliveries = Vec::new();
         for _ in 0..records {
             for partition in 0..8 {
-                let record = ProducerRecord::to("orders")
-                    .partition(PartitionIndex::new(partition))
-                    .value(&value);
+                let record = to(partition).value(&value);
                 deliveries.push(producer.send(record).await.unwrap());
             }
         }
@@ -137,16 +125,15 @@ async fn requests_and_batches_keep_to_what_the_broker_accepts_in_a_frame() {
 async fn a_record_larger_than_the_brokers_frames_fails_at_once() {
     let broker = FakeBroker::start(&[("orders", 1)]).await;
     broker.change(|state| state.script.max_payload = Some(2000));
-    let producer = Producer::new(&broker.config()).await.unwrap();
-    let large = send_all(&producer, "orders", &["x".repeat(3000)]).await;
-    let error = try_join_all(large).await.unwrap_err();
+    let producer = producer_with(&broker, &[]).await;
+    let error = write_all(&producer, &["x".repeat(3000)]).await.unwrap_err();
     assert!(
         matches!(&error, ProduceError::Unsendable { reason, .. } if reason.contains("accepts 2000")),
         "{error}"
     );
     assert_eq!(broker.state().seen.produce_requests, 0);
-    let next = send_all(&producer, "orders", &numbered(1)).await;
-    assert_eq!(offsets(&try_join_all(next).await.unwrap()), [0]);
+    let next = write_all(&producer, &numbered(1)).await.unwrap();
+    assert_eq!(offsets(&next), [0]);
     assert_eq!(producer.metrics().buffered_bytes, 0);
 }
 
@@ -156,27 +143,22 @@ async fn retries_end_at_their_number() {
     broker.change(|state| {
         state.script.produce_errors = [ErrorCode::NotEnoughReplicas; 10].into();
     });
-    let producer = Producer::new(&broker.config().set("retries", 2))
-        .await
-        .unwrap();
-    let deliveries = send_all(&producer, "orders", &numbered(1)).await;
-    let error = try_join_all(deliveries).await.unwrap_err();
+    let producer = producer_with(&broker, &[("retries", "2")]).await;
+    let error = write_all(&producer, &numbered(1)).await.unwrap_err();
     assert!(matches!(error, ProduceError::Broker { .. }), "{error}");
     assert_eq!(broker.state().seen.produce_requests, 3);
 }
 
 #[tokio::test]
 async fn delivery_ends_at_its_timeout_while_the_broker_is_away() {
-    let mut broker = FakeBroker::start(&[("orders", 1)]).await;
-    let config = broker
-        .config()
-        .set("request.timeout.ms", 100)
-        .set("delivery.timeout.ms", 300);
-    let producer = Producer::new(&config).await.unwrap();
+    let settings = [
+        ("request.timeout.ms", "100"),
+        ("delivery.timeout.ms", "300"),
+    ];
+    let (mut broker, producer) = start(1, &settings).await;
     producer.partitions_for("orders").await.unwrap();
     broker.stop().await;
-    let deliveries = send_all(&producer, "orders", &numbered(1)).await;
-    let error = try_join_all(deliveries).await.unwrap_err();
+    let error = write_all(&producer, &numbered(1)).await.unwrap_err();
     assert!(
         matches!(&error, ProduceError::DeliveryTimeout { waited, .. } if *waited >= Duration::from_millis(300)),
         "{error}"
@@ -189,9 +171,8 @@ async fn delivery_ends_at_its_timeout_while_the_broker_is_away() {
 async fn a_silent_broker_is_given_up_after_the_requests_time() {
     let broker = FakeBroker::start(&[("orders", 1)]).await;
     broker.change(|state| state.script.hold_produce = true);
-    let config = broker.config().set("request.timeout.ms", 50);
-    let producer = Producer::new(&config).await.unwrap();
-    let deliveries = send_all(&producer, "orders", &numbered(1)).await;
+    let producer = producer_with(&broker, &[("request.timeout.ms", "50")]).await;
+    let deliveries = send_all(&producer, &numbered(1)).await;
     broker.until(|state| state.seen.produce_requests >= 2).await;
     broker.change(|state| state.script.hold_produce = false);
     try_join_all(deliveries).await.unwrap();
@@ -200,17 +181,16 @@ async fn a_silent_broker_is_given_up_after_the_requests_time() {
 
 #[tokio::test]
 async fn throttle_notices_keep_a_request_in_flight_while_its_batch_expires() {
-    let broker = FakeBroker::start(&[("orders", 3)]).await;
-    let config = broker
-        .config()
-        .set("linger.ms", 0)
-        .set("retries", 0)
-        .set("request.timeout.ms", 30_000)
-        .set("delivery.timeout.ms", 110_000);
-    let producer = Producer::new(&config).await.unwrap();
+    let settings = [
+        ("linger.ms", "0"),
+        ("retries", "0"),
+        ("request.timeout.ms", "30000"),
+        ("delivery.timeout.ms", "110000"),
+    ];
+    let (broker, producer) = start(3, &settings).await;
     // Partitions 0 and 2 share a connection.
     let overtake = async || {
-        let record = ProducerRecord::to("orders").partition(PartitionIndex::new(2));
+        let record = to(2);
         producer.send(record).await.unwrap().await.unwrap();
     };
     overtake().await;
@@ -221,7 +201,7 @@ async fn throttle_notices_keep_a_request_in_flight_while_its_batch_expires() {
     tokio::time::pause();
 
     broker.change(|state| (state.script.ignore_produce, state.script.throttle) = (1, true));
-    let ignored = send_all(&producer, "orders", &numbered(1)).await;
+    let ignored = send_all(&producer, &numbered(1)).await;
     broker.until(|state| state.script.ignore_produce == 0).await;
     for _ in 0..6 {
         tokio::time::advance(Duration::from_secs(20)).await;

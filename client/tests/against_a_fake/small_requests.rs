@@ -6,11 +6,13 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use corelog_client::{ClientConfig, PartitionIndex, Producer, ProducerRecord};
+use corelog_client::{ClientConfig, Producer};
 use tokio::runtime::{Builder, Runtime};
 
+use crate::async_consumers::single_threaded;
 use crate::counting_allocator::{calls, measure};
 use crate::fake::FakeBroker;
+use crate::producing::to;
 
 fn start_broker() -> (Runtime, FakeBroker, ClientConfig) {
     let mut runtime = Builder::new_multi_thread();
@@ -20,14 +22,8 @@ fn start_broker() -> (Runtime, FakeBroker, ClientConfig) {
     (runtime, broker, config)
 }
 
-fn runtime() -> Runtime {
-    Builder::new_current_thread().enable_all().build().unwrap()
-}
-
 async fn send_and_wait(producer: &Producer) {
-    let record = ProducerRecord::to("orders")
-        .partition(PartitionIndex::ZERO)
-        .value(&[b'x'; 100]);
+    let record = to(0).value(&[b'x'; 100]);
     producer.send(record).await.unwrap().await.unwrap();
 }
 
@@ -84,7 +80,7 @@ impl Polls {
 #[test]
 fn a_lone_record_takes_at_most_four_allocations() {
     let (_runtime, _broker, config) = start_broker();
-    let allocations = runtime().block_on(async {
+    let allocations = single_threaded().block_on(async {
         let producer = Producer::new(&config).await.unwrap();
         median(calls, || send_and_wait(&producer)).await
     });
@@ -111,7 +107,7 @@ fn a_lone_record_takes_at_most_three_task_polls() {
 fn two_thousand_idle_producers_fit_in_100_mib() {
     const PRODUCERS: usize = 20;
     let (_runtime, _broker, config) = start_broker();
-    let runtime = runtime();
+    let runtime = single_threaded();
     let (_producers, taken) = measure(|| {
         runtime.block_on(async {
             let mut producers = Vec::new();

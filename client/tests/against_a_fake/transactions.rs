@@ -4,13 +4,14 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::Duration;
 
 use corelog_client::{
-    ClientConfig, ConnectError, Delivery, ErrorCode, PartitionIndex, ProduceError, Producer,
-    ProducerRecord, Remedy, TransactionError,
+    ClientConfig, ConnectError, Delivery, ErrorCode, ProduceError, Producer, ProducerRecord,
+    Remedy, TransactionError,
 };
 use corelog_protocol::TransactionOutcome::{self, Abort, Commit};
 use corelog_protocol::record::BatchView;
 
 use crate::fake::FakeBroker;
+use crate::producing::to;
 
 /// Nothing leaves by itself: a test that ends has seen that `commit` does not linger.
 pub(crate) fn config(broker: &FakeBroker) -> ClientConfig {
@@ -29,8 +30,7 @@ async fn try_send(
     partition: i32,
     value: &str,
 ) -> Result<Delivery, ProduceError> {
-    let record = ProducerRecord::to("orders").partition(PartitionIndex::new(partition));
-    producer.send(record.value(value)).await
+    producer.send(to(partition).value(value)).await
 }
 
 async fn begin_with(producer: &Producer, value: &str) -> Delivery {
