@@ -11,9 +11,23 @@ use super::layers::key_names;
 use super::*;
 
 fn broker_with(key: &str, value: &str) -> Result<BrokerConfig, ConfigError> {
+    broker_of(&[(key, value)])
+}
+
+pub(crate) fn broker_of(settings: &[(&str, &str)]) -> Result<BrokerConfig, ConfigError> {
     let mut layers = ConfigLayers::new();
-    layers.flag(key, value)?;
+    for (key, value) in settings {
+        layers.flag(key, value)?;
+    }
     layers.build()
+}
+
+/// `settings` are spelled `key=value`, and separated by spaces.
+pub(crate) fn broker_from(settings: &str) -> Result<BrokerConfig, String> {
+    let pairs = settings
+        .split_whitespace()
+        .map(|it| it.split_once('=').unwrap());
+    broker_of(&Vec::from_iter(pairs)).map_err(|it| it.to_string())
 }
 
 /// What every kind of setting accepts at its edges.
@@ -294,14 +308,6 @@ fn settings_that_contradict_each_other_are_rejected() {
     assert!(broker_of(&[("broker.id", "2097152")]).is_ok());
 }
 
-fn broker_of(settings: &[(&str, &str)]) -> Result<BrokerConfig, ConfigError> {
-    let mut layers = ConfigLayers::new();
-    for (key, value) in settings {
-        layers.flag(key, value)?;
-    }
-    layers.build()
-}
-
 #[test]
 fn groups_have_kafkas_defaults() {
     let config = BrokerConfig::default();
@@ -563,15 +569,9 @@ fn an_old_contradiction_hinders_only_changes_of_its_own_settings() {
 
 #[test]
 fn a_brokers_defaults_for_topics_must_agree() {
-    let mut layers = ConfigLayers::new();
-    layers
-        .flag("log.cleaner.min.compaction.lag.ms", "2s")
-        .unwrap();
-    layers
-        .flag("log.cleaner.max.compaction.lag.ms", "1s")
-        .unwrap();
+    let lags = "log.cleaner.min.compaction.lag.ms=2s log.cleaner.max.compaction.lag.ms=1s";
     assert_eq!(
-        layers.build().unwrap_err().to_string(),
+        broker_from(lags).unwrap_err(),
         "`log.cleaner.max.compaction.lag.ms` cannot be `1000`: it must be milliseconds from 2000 to \
          9223372036854775806, or 9223372036854775807 for no limit, because \
          `log.cleaner.min.compaction.lag.ms` is `2000`"

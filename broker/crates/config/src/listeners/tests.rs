@@ -1,19 +1,14 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::*;
-use crate::ConfigLayers;
+use crate::tests::broker_from;
 
 const COMBINED: &str =
     "listeners=PLAINTEXT://:9092,CONTROLLER://:9093 controller.listener.names=CONTROLLER";
 
 /// `settings` are separated by spaces.
 fn configured(settings: &str) -> Result<BrokerConfig, String> {
-    let mut layers = ConfigLayers::new();
-    for setting in settings.split_whitespace() {
-        let (key, value) = setting.split_once('=').unwrap();
-        layers.flag(key, value).map_err(|it| it.to_string())?;
-    }
-    let mut config = layers.build().map_err(|it| it.to_string())?;
+    let mut config = broker_from(settings)?;
     if config.needs_machine_name() {
         config.machine_name = "machine".to_owned();
     }

@@ -1,16 +1,12 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::*;
-use crate::ConfigLayers;
+use crate::tests::broker_of;
 
 const STORE: (&str, &str) = ("remote.log.storage.url", "s3://bucket");
 
 fn set(settings: &[(&str, &str)]) -> BrokerConfig {
-    let mut layers = ConfigLayers::new();
-    for (key, value) in settings {
-        layers.flag(key, value).unwrap();
-    }
-    layers.build().unwrap()
+    broker_of(settings).unwrap()
 }
 
 #[test]

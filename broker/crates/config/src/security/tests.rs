@@ -2,17 +2,13 @@
 
 use super::*;
 use crate::ConfigLayers;
+use crate::tests::broker_from;
 
 const FILES: &str = "ssl.keystore.location=k ssl.truststore.location=t";
 
 /// `settings` are separated by spaces.
 fn configured(settings: &str) -> Result<BrokerConfig, String> {
-    let mut layers = ConfigLayers::new();
-    for setting in FILES.split(' ').chain(settings.split_whitespace()) {
-        let (key, value) = setting.split_once('=').unwrap();
-        layers.flag(key, value).map_err(|it| it.to_string())?;
-    }
-    layers.build().map_err(|it| it.to_string())
+    broker_from(&format!("{FILES} {settings}"))
 }
 
 #[test]

@@ -1,18 +1,13 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::*;
-use crate::ConfigLayers;
+use crate::tests::broker_from;
 
 /// `settings` are separated by spaces. `@` is the prefix of the listener `SSL`.
 fn configured(settings: &str) -> Result<BrokerConfig, String> {
-    let mut layers = ConfigLayers::new();
     let all =
         format!("listeners=SSL://:1 ssl.keystore.location=k ssl.truststore.location=t {settings}");
-    for setting in all.replace('@', "listener.name.ssl.").split_whitespace() {
-        let (key, value) = setting.split_once('=').unwrap();
-        layers.flag(key, value).map_err(|it| it.to_string())?;
-    }
-    layers.build().map_err(|it| it.to_string())
+    broker_from(&all.replace('@', "listener.name.ssl."))
 }
 
 #[test]
