@@ -34,13 +34,25 @@ fn partition(leader_epoch: i32) -> PartitionImage {
     }
 }
 
+fn brokers(ids: &[i32]) -> Replicas {
+    ids.iter().copied().map(BrokerId::new).collect()
+}
+
+fn plain() -> PartitionImage {
+    PartitionImage::with_replicas(&brokers(&[1, 2, 3]))
+}
+
 fn created(id: TopicId, name: &str, partitions: usize) -> MetadataRecord {
+    created_with(id, name, vec![partition(0); partitions])
+}
+
+fn created_with(id: TopicId, name: &str, partitions: Vec<PartitionImage>) -> MetadataRecord {
     MetadataRecord::TopicCreated {
         id,
         name: name.to_owned(),
         internal: false,
         configs: BTreeMap::new(),
-        partitions: vec![partition(0); partitions],
+        partitions,
     }
 }
 
@@ -50,6 +62,16 @@ fn added(first: i32, partitions: Vec<PartitionImage>) -> MetadataRecord {
         first: PartitionIndex::new(first),
         partitions,
     }
+}
+
+fn changed(changes: Vec<PartitionChange>) -> MetadataRecord {
+    MetadataRecord::PartitionsChanged { id: TOPIC, changes }
+}
+
+/// The record that changes partition 0 from `before` to `after`.
+fn first_changed(before: &PartitionImage, after: &PartitionImage) -> MetadataRecord {
+    let change = PartitionChange::between(PartitionIndex::ZERO, before, after);
+    changed(vec![change])
 }
 
 fn registered(id: i32, broker_epoch: i64) -> MetadataRecord {
@@ -68,6 +90,12 @@ fn configs(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
 
 fn empty() -> MetadataImage {
     MetadataImage::empty(BrokerDefaults::default())
+}
+
+/// The image that a snapshot of `image` rebuilds.
+fn from_snapshot(image: &MetadataImage) -> MetadataImage {
+    let (records, defaults) = (image.to_records(), BrokerDefaults::default());
+    MetadataImage::from_records(image.offset, image.epoch, &records, defaults).unwrap()
 }
 
 /// One record of every kind, with the names under which the fixture lists them.
@@ -237,13 +265,7 @@ fn registering_a_broker_raises_the_epochs_of_what_it_leads() {
     let image = empty()
         .apply(&[
             created(TOPIC, "orders", 3),
-            MetadataRecord::TopicCreated {
-                id: other,
-                name: "events".to_owned(),
-                internal: false,
-                configs: BTreeMap::new(),
-                partitions: vec![led_by_two, partition(7)],
-            },
+            created_with(other, "events", vec![led_by_two, partition(7)]),
             registered(1, 2),
         ])
         .unwrap();
@@ -300,9 +322,7 @@ fn topics_get_what_is_set_for_this_broker_and_then_for_all() {
     ] {
         image = image.apply(&[record]).unwrap();
         assert_eq!(index(&image), expected);
-        let (records, defaults) = (image.to_records(), BrokerDefaults::default());
-        let rebuilt = MetadataImage::from_records(image.offset, image.epoch, &records, defaults);
-        assert_eq!(rebuilt.as_ref(), Ok(&image));
+        assert_eq!(from_snapshot(&image), image);
     }
 }
 
@@ -412,16 +432,7 @@ fn records_that_do_not_follow_from_the_image_are_rejected() {
     let mut last = partition(i32::MAX);
     last.partition_epoch = 0;
     let exhausted = image
-        .apply(&[
-            MetadataRecord::TopicCreated {
-                id: unknown,
-                name: "old".to_owned(),
-                internal: false,
-                configs: BTreeMap::new(),
-                partitions: vec![last],
-            },
-            registered(1, 4),
-        ])
+        .apply(&[created_with(unknown, "old", vec![last]), registered(1, 4)])
         .unwrap_err();
     assert!(matches!(exhausted, ApplyError::EpochExhausted { .. }));
 }
@@ -443,14 +454,7 @@ fn a_snapshot_rebuilds_the_image_with_its_epochs() {
             MetadataRecord::TopicDeleted { id: second },
         ])
         .unwrap();
-    let rebuilt = MetadataImage::from_records(
-        image.offset,
-        image.epoch,
-        &image.to_records(),
-        BrokerDefaults::default(),
-    )
-    .unwrap();
-    assert_eq!(rebuilt, image);
+    assert_eq!(from_snapshot(&image), image);
 }
 
 fn any_text() -> impl Strategy<Value = String> {

@@ -24,15 +24,8 @@ fn records_have_the_bytes_of_the_fixture() {
             &placed(false, Some(rule)),
         )
     };
-    let changed = MetadataRecord::PartitionsChanged {
-        id: TOPIC,
-        changes: (0..).zip(BalanceRule::ALL).map(change).collect(),
-    };
-    let added = MetadataRecord::PartitionsAdded {
-        id: TOPIC,
-        first: PartitionIndex::ZERO,
-        partitions: vec![pinned],
-    };
+    let changed = changed((0..).zip(BalanceRule::ALL).map(change).collect());
+    let added = added(0, vec![pinned]);
     assert_as_in_fixture(
         include_str!("../../../../fixtures/metadata_records_balance.hex"),
         vec![
@@ -48,19 +41,8 @@ fn the_moves_of_drains_have_the_bytes_of_the_fixture() {
     let (before, mut drained) = (placed(true, None), placed(true, None));
     let [from, to] = [1, 2].map(BrokerId::new);
     drained.placement.drain_moves = vec![DrainMove { from, to }];
-    let changed = MetadataRecord::PartitionsChanged {
-        id: TOPIC,
-        changes: vec![PartitionChange::between(
-            PartitionIndex::ZERO,
-            &before,
-            &drained,
-        )],
-    };
-    let added = MetadataRecord::PartitionsAdded {
-        id: TOPIC,
-        first: PartitionIndex::ZERO,
-        partitions: vec![drained],
-    };
+    let changed = first_changed(&before, &drained);
+    let added = added(0, vec![drained]);
     assert_as_in_fixture(
         include_str!("../../../../fixtures/metadata_records_drain.hex"),
         vec![("partitions_changed", changed), ("partitions_added", added)],
@@ -71,13 +53,9 @@ fn the_moves_of_drains_have_the_bytes_of_the_fixture() {
 fn a_snapshot_keeps_whether_the_cluster_balances_by_default() {
     let config = corelog_config::BrokerConfig::default();
     for records in [&[][..], &[MetadataRecord::BalancedByDefault]] {
-        let image = MetadataImage::empty(BrokerDefaults::default())
-            .apply(records)
-            .unwrap();
-        let again =
-            MetadataImage::from_records(0, 0, &image.to_records(), BrokerDefaults::default());
+        let image = empty().apply(records).unwrap();
         assert_eq!(
-            again.unwrap().balances_unless_changed(&config),
+            from_snapshot(&image).balances_unless_changed(&config),
             !records.is_empty()
         );
     }
@@ -90,19 +68,8 @@ fn slots_have_the_bytes_of_the_fixture() {
     let mut moved = created.clone();
     moved.placement.moved_slot = Some(Slot(0));
     assert_eq!(moved.slot(), Some(Slot(0)));
-    let changed = MetadataRecord::PartitionsChanged {
-        id: TOPIC,
-        changes: vec![PartitionChange::between(
-            PartitionIndex::ZERO,
-            &created,
-            &moved,
-        )],
-    };
-    let added = MetadataRecord::PartitionsAdded {
-        id: TOPIC,
-        first: PartitionIndex::ZERO,
-        partitions: vec![created],
-    };
+    let changed = first_changed(&created, &moved);
+    let added = added(0, vec![created]);
     assert_as_in_fixture(
         include_str!("../../../../fixtures/metadata_records_slots.hex"),
         vec![("partitions_changed", changed), ("partitions_added", added)],

@@ -36,10 +36,6 @@ fn led_by(partition: i32, leader: Option<BrokerId>) -> PartitionChange {
     }
 }
 
-fn changed(changes: Vec<PartitionChange>) -> MetadataRecord {
-    MetadataRecord::PartitionsChanged { id: TOPIC, changes }
-}
-
 fn one_of_each_kind() -> Vec<(&'static str, MetadataRecord)> {
     let bare = BrokerRegistration {
         rack: None,
@@ -170,7 +166,5 @@ fn a_snapshot_keeps_fenced_brokers_and_the_clusters_defaults() {
         .filter(|(name, _)| *name != "broker_removed");
     records.extend(kept.map(|(_, record)| record));
     let image = empty().apply(&records).unwrap();
-    let (records, defaults) = (image.to_records(), BrokerDefaults::default());
-    let rebuilt = MetadataImage::from_records(image.offset, image.epoch, &records, defaults);
-    assert_eq!(rebuilt, Ok(image));
+    assert_eq!(from_snapshot(&image), image);
 }

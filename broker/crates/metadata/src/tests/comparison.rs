@@ -4,10 +4,6 @@ use corelog_protocol::Offset;
 
 use super::*;
 
-fn plain() -> PartitionImage {
-    PartitionImage::with_replicas(&[1, 2, 3].map(BrokerId::new))
-}
-
 /// No partition has all of this at once.
 fn with_every_field() -> PartitionImage {
     let epochs =
@@ -36,21 +32,12 @@ fn with_every_field() -> PartitionImage {
 #[test]
 fn records_have_the_bytes_of_the_fixture() {
     let change = PartitionChange::between(PartitionIndex::ZERO, &plain(), &with_every_field());
-    let mut changed = plain();
-    changed.change(&change).unwrap();
-    assert_eq!(changed, with_every_field());
+    let mut partition = plain();
+    partition.change(&change).unwrap();
+    assert_eq!(partition, with_every_field());
 
-    let changed = MetadataRecord::PartitionsChanged {
-        id: TOPIC,
-        changes: vec![change],
-    };
-    let created = MetadataRecord::TopicCreated {
-        id: TOPIC,
-        name: "t".to_owned(),
-        internal: false,
-        configs: BTreeMap::new(),
-        partitions: vec![with_every_field(), plain()],
-    };
+    let changed = changed(vec![change]);
+    let created = created_with(TOPIC, "t", vec![with_every_field(), plain()]);
     assert_as_in_fixture(
         include_str!("../../../../fixtures/metadata_records_level_3.hex"),
         vec![("partitions_changed", changed), ("topic_created", created)],
@@ -63,19 +50,8 @@ fn released_replicas_have_the_bytes_of_the_fixture() {
         released: [BrokerId::new(4)][..].into(),
         ..plain()
     };
-    let changed = MetadataRecord::PartitionsChanged {
-        id: TOPIC,
-        changes: vec![PartitionChange::between(
-            PartitionIndex::ZERO,
-            &plain(),
-            &moved,
-        )],
-    };
-    let added = MetadataRecord::PartitionsAdded {
-        id: TOPIC,
-        first: PartitionIndex::ZERO,
-        partitions: vec![moved],
-    };
+    let changed = first_changed(&plain(), &moved);
+    let added = added(0, vec![moved]);
     assert_as_in_fixture(
         include_str!("../../../../fixtures/metadata_records_released.hex"),
         vec![("partitions_changed", changed), ("partitions_added", added)],

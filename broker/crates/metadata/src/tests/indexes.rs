@@ -2,22 +2,15 @@
 
 use corelog_protocol::{BrokerId, PartitionIndex};
 
-use super::{TOPIC, added, created, empty};
+use super::{TOPIC, added, brokers, changed, created, empty};
 use crate::{MetadataRecord, PartitionChange, PartitionImage, Replicas};
 
-fn brokers(ids: &[i32]) -> Replicas {
-    ids.iter().copied().map(BrokerId::new).collect()
-}
-
 fn reassigned(replicas: Option<Replicas>, removing: Option<Replicas>) -> MetadataRecord {
-    MetadataRecord::PartitionsChanged {
-        id: TOPIC,
-        changes: vec![PartitionChange {
-            replicas,
-            removing,
-            ..PartitionChange::of(PartitionIndex::ZERO)
-        }],
-    }
+    changed(vec![PartitionChange {
+        replicas,
+        removing,
+        ..PartitionChange::of(PartitionIndex::ZERO)
+    }])
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn changed(promoted: Option<i32>) -> MetadataRecord {
+fn mirrored(promoted: Option<i32>) -> MetadataRecord {
     reversed(promoted, &[])
 }
 
@@ -30,8 +30,8 @@ fn records_have_the_bytes_of_the_fixture() {
     assert_as_in_fixture(
         include_str!("../../../../fixtures/metadata_records_mirror.hex"),
         vec![
-            ("created", changed(None)),
-            ("promoted", changed(Some(1_000_009))),
+            ("created", mirrored(None)),
+            ("promoted", mirrored(Some(1_000_009))),
             ("reversed", reversed(None, &[100, 0])),
         ],
     );
@@ -42,7 +42,7 @@ fn the_record_raises_leader_epochs_once_and_outlasts_a_snapshot() {
     let empty = MetadataImage::empty(BrokerDefaults::default());
     let mut image = empty.apply(&[created(TOPIC, "orders", 2)]).unwrap();
     for (promoted, epoch) in [(None, 1_000_004), (Some(1_000_009), 1_000_009)] {
-        image = image.apply(&[changed(promoted)]).unwrap();
+        image = image.apply(&[mirrored(promoted)]).unwrap();
         let topic = image.topic("orders").unwrap();
         assert!(
             topic

@@ -57,9 +57,7 @@ fn tiered() -> MetadataImage {
     };
     let ranges = log_changed((0..40).map(|it| range(it, 0, 7, Some(0))).collect());
     let records = [topic, log_dropped(LogId::new(1)), log_created(), ranges];
-    MetadataImage::empty(BrokerDefaults::default())
-        .apply(&records)
-        .unwrap()
+    empty().apply(&records).unwrap()
 }
 
 #[test]
@@ -81,8 +79,7 @@ fn records_have_the_bytes_of_the_fixture() {
 #[test]
 fn a_snapshot_keeps_logs_ranges_and_dropped_logs() {
     let image = tiered();
-    let again = MetadataImage::from_records(0, 0, &image.to_records(), BrokerDefaults::default());
-    assert_eq!(again.unwrap().remote, image.remote);
+    assert_eq!(from_snapshot(&image).remote, image.remote);
     assert_eq!(
         (image.remote.logs().len(), image.remote.dropped().len()),
         (1, 1)
@@ -131,9 +128,8 @@ fn a_static_default_does_not_compact_a_tiered_topic() {
 fn the_incarnation_outlasts_its_log() {
     let forgotten = |log_id| MetadataRecord::from(RemoteRecord::Forgotten { log_id });
     let image = tiered().apply(&[log_dropped(LOG), forgotten(LOG), forgotten(LogId::new(1))]);
-    let records = image.unwrap().to_records();
-    let again = MetadataImage::from_records(0, 0, &records, BrokerDefaults::default());
-    assert_eq!(again.unwrap().remote.incarnation(), Some(TOPIC));
+    let again = from_snapshot(&image.unwrap());
+    assert_eq!(again.remote.incarnation(), Some(TOPIC));
 }
 
 #[test]
@@ -150,6 +146,5 @@ fn the_lease_has_the_bytes_of_the_fixture_and_outlasts_a_snapshot() {
         vec![("lease", record.clone())],
     );
     let image = tiered().apply(&[record]).unwrap();
-    let again = MetadataImage::from_records(0, 0, &image.to_records(), BrokerDefaults::default());
-    assert_eq!(again.unwrap().remote, image.remote);
+    assert_eq!(from_snapshot(&image).remote, image.remote);
 }

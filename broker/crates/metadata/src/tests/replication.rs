@@ -2,10 +2,6 @@
 
 use super::*;
 
-fn brokers(ids: &[i32]) -> Replicas {
-    ids.iter().copied().map(BrokerId::new).collect()
-}
-
 /// No partition has all of this at once.
 fn with_every_field() -> PartitionImage {
     PartitionImage {
@@ -25,10 +21,6 @@ fn with_every_field() -> PartitionImage {
     }
 }
 
-fn plain() -> PartitionImage {
-    PartitionImage::with_replicas(&brokers(&[1, 2, 3]))
-}
-
 fn one_of_each_kind() -> Vec<(&'static str, MetadataRecord)> {
     let id = BrokerId::new(2);
     let drained = BrokerRegistration {
@@ -39,11 +31,7 @@ fn one_of_each_kind() -> Vec<(&'static str, MetadataRecord)> {
         PartitionChange::between(PartitionIndex::ZERO, &plain(), &with_every_field()),
         PartitionChange::of(PartitionIndex::new(1)),
     ];
-    let added = MetadataRecord::PartitionsAdded {
-        id: TOPIC,
-        first: PartitionIndex::new(1),
-        partitions: vec![with_every_field(), plain()],
-    };
+    let added = added(1, vec![with_every_field(), plain()]);
     let (draining, stopping) = (false, true);
     vec![
         (
@@ -63,19 +51,10 @@ fn one_of_each_kind() -> Vec<(&'static str, MetadataRecord)> {
             MetadataRecord::BrokerRegistered(drained),
         ),
         ("partitions_added", added),
-        (
-            "partitions_changed",
-            MetadataRecord::PartitionsChanged { id: TOPIC, changes },
-        ),
+        ("partitions_changed", changed(changes)),
         (
             "topic_created",
-            MetadataRecord::TopicCreated {
-                id: TOPIC,
-                name: "t".to_owned(),
-                internal: false,
-                configs: BTreeMap::new(),
-                partitions: vec![with_every_field(), plain()],
-            },
+            created_with(TOPIC, "t", vec![with_every_field(), plain()]),
         ),
     ]
 }
