@@ -23,6 +23,7 @@ mod topics;
 mod undrain;
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -83,6 +84,12 @@ fn run_with(
     (next, decision.outcome)
 }
 
+/// Decides without loads or members of the quorum, and applies nothing.
+fn decide_under(rules: &ControllerConfig, image: &MetadataImage, command: &Command) -> Decision {
+    let loads = PlacerInputs::default();
+    decide(rules, image, &loads, &[], command, &mut || TopicId::ZERO)
+}
+
 fn create(
     image: &MetadataImage,
     topics: &[NewTopic],
@@ -104,9 +111,31 @@ fn topic(name: &str) -> NewTopic {
     }
 }
 
-fn rejection<T: std::fmt::Debug>(outcome: &Result<T, TopicError>) -> (ErrorCode, &str) {
+fn topic_of(name: &str, partitions: i32) -> NewTopic {
+    NewTopic {
+        partitions: Some(partitions),
+        ..topic(name)
+    }
+}
+
+fn configured(name: &str, configs: &[(&str, &str)]) -> NewTopic {
+    let owned = |&(name, value): &(&str, &str)| (name.to_owned(), value.to_owned());
+    NewTopic {
+        configs: configs.iter().map(owned).collect(),
+        ..topic(name)
+    }
+}
+
+fn rejection<T: Debug>(outcome: &Result<T, TopicError>) -> (ErrorCode, &str) {
     let error = outcome.as_ref().unwrap_err();
     (error.code, &error.message)
+}
+
+#[track_caller]
+fn assert_rejected(outcome: &Result<impl Debug, TopicError>, code: ErrorCode, part: &str) {
+    let (found, message) = rejection(outcome);
+    assert_eq!(found, code);
+    assert!(message.contains(part), "{message}");
 }
 
 fn config_changes(changes: &[(&str, Option<&str>)]) -> Vec<ConfigChange> {

@@ -27,10 +27,7 @@ fn more_partitions(topics: &[(&str, i32)]) -> Vec<MorePartitions> {
 
 #[test]
 fn a_topic_gets_the_partitions_that_it_lacks() {
-    let orders = NewTopic {
-        partitions: Some(4),
-        ..topic("orders")
-    };
+    let orders = topic_of("orders", 4);
     let (image, _) = create(&image_of_brokers(&[1, 2, 3]), &[orders]);
     let (next, outcomes) = more(&image, &[("orders", 6)]);
     assert_eq!(outcomes, [Ok("orders".to_owned())]);
@@ -72,9 +69,11 @@ fn partitions_are_added_topic_by_topic_or_rejected_with_kafkas_errors() {
              away"
         )
     );
-    let (code, message) = rejection(&outcomes[1]);
-    assert_eq!(code, ErrorCode::InvalidPartitions);
-    assert!(message.contains("has 3 partitions, 2 would"), "{message}");
+    assert_rejected(
+        &outcomes[1],
+        ErrorCode::InvalidPartitions,
+        "has 3 partitions, 2 would",
+    );
     assert!(outcomes[2].is_ok());
     assert_eq!(
         rejection(&outcomes[3]),
@@ -103,9 +102,7 @@ fn added_partitions_are_bounded_as_created_ones_are() {
     let (image, _) = create(&image_of_brokers(&[1]), &[topic("a"), topic("b")]);
     for count in [101, i32::MAX] {
         let (_, outcomes) = more(&image, &[("a", count)]);
-        let (code, message) = rejection(&outcomes[0]);
-        assert_eq!(code, ErrorCode::InvalidPartitions);
-        assert!(message.contains("1 to 100"), "{message}");
+        assert_rejected(&outcomes[0], ErrorCode::InvalidPartitions, "1 to 100");
     }
     // The topics of one request share the cluster's partition limit.
     let (next, outcomes) = more(&image, &[("a", 100), ("b", 51)]);
@@ -136,9 +133,11 @@ fn internal_topics_keep_their_number_of_partitions() {
     };
     let image = image.apply(&[own]).unwrap();
     let (same, outcomes) = more(&image, &[("__consumer_offsets", 50)]);
-    let (code, message) = rejection(&outcomes[0]);
-    assert_eq!(code, ErrorCode::InvalidPartitions);
-    assert!(message.contains("`__consumer_offsets`"), "{message}");
+    assert_rejected(
+        &outcomes[0],
+        ErrorCode::InvalidPartitions,
+        "`__consumer_offsets`",
+    );
     assert_eq!(same, image);
 }
 

@@ -8,10 +8,8 @@ use super::*;
 use crate::automation::describe_session_action;
 use crate::sessions::SessionAction;
 
-pub(super) fn with_pins(mut fixture: Fixture) -> Fixture {
-    let level = BALANCE_LEVEL;
-    fixture.apply(&[MetadataRecord::FeatureLevelRaised { level }]);
-    fixture
+pub(super) fn with_pins(fixture: Fixture) -> Fixture {
+    fixture.at_level(BALANCE_LEVEL)
 }
 
 fn partition_id(fixture: &Fixture) -> TopicPartition {

@@ -110,10 +110,7 @@ fn a_new_incarnation_leads_nothing_until_it_is_unfenced() {
 
 #[test]
 fn a_standalone_broker_starts_with_one_small_record() {
-    let many = NewTopic {
-        partitions: Some(100),
-        ..topic("orders")
-    };
+    let many = topic_of("orders", 100);
     let (image, _) = create(&image_of_brokers(&[1]), &[many]);
     let [record] = &register_standalone(&image, started(1, 2))[..] else {
         panic!("one record does it");

@@ -11,9 +11,7 @@ const WRITTEN: &[(&str, &str)] = &[("durability", "written")];
 /// Fences broker 3, then 2, then the leader.
 fn all_down(configs: &[(&str, &str)]) -> Fixture {
     let mut fixture = Fixture::on(&[1, 2, 3], configs);
-    [3, 2, 1]
-        .into_iter()
-        .for_each(|broker| fixture.fence(broker));
+    fixture.fence_in_turn(&[3, 2, 1]);
     assert_eq!(fixture.state(), "nobody leads [1,2,3] eligible [2,1]");
     fixture
 }
@@ -296,7 +294,7 @@ fn the_late_report_of_an_earlier_incarnation_takes_no_replica_out() {
 #[test]
 fn a_damaged_leader_is_not_the_last_known_one() {
     let mut fixture = Fixture::on(&[1, 2, 3], WRITTEN);
-    [3, 2].into_iter().for_each(|broker| fixture.fence(broker));
+    fixture.fence_in_turn(&[3, 2]);
     fixture.damage(1).unwrap();
     assert_eq!(fixture.state(), "nobody leads [1,2,3] eligible [2]");
     fixture.restart(2, ShutdownKind::PowerLost);

@@ -43,17 +43,7 @@ fn at_level_1_nothing_is_written_that_the_previous_version_cannot_read() {
         &|image| unfence(image, id(2)),
         &|image| grow_internal_topics(&rules(), image, &PlacerInputs::default()),
         &|image| fence(image, &[id(1)]),
-        &|image| {
-            decide(
-                &rules(),
-                image,
-                &PlacerInputs::default(),
-                &[],
-                &abandon,
-                &mut || TopicId::ZERO,
-            )
-            .records
-        },
+        &|image| decide_under(&rules(), image, &abandon).records,
         &|image| rebalance(image, &[]),
     ];
     for step in steps {

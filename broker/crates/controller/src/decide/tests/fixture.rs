@@ -45,12 +45,14 @@ pub(super) fn log(epochs: &[(i32, i64)], end: i64) -> LogSummary {
 }
 
 impl Fixture {
-    /// At feature level 3.
-    pub(super) fn comparing(mut self) -> Self {
-        self.apply(&[MetadataRecord::FeatureLevelRaised {
-            level: COMPARISON_LEVEL,
-        }]);
+    pub(super) fn at_level(mut self, level: u16) -> Self {
+        self.apply(&[MetadataRecord::FeatureLevelRaised { level }]);
         self
+    }
+
+    /// At feature level 3.
+    pub(super) fn comparing(self) -> Self {
+        self.at_level(COMPARISON_LEVEL)
     }
 
     pub(super) fn report(&mut self, broker: i32, log: Option<LogSummary>) {
@@ -76,13 +78,11 @@ impl Fixture {
     }
 
     pub(super) fn of(brokers: i32) -> Self {
-        let mut fixture = Self {
+        let empty = Self {
             image: MetadataImage::empty(BrokerDefaults::default()),
             loads: PlacerInputs::default(),
         };
-        fixture.apply(&[MetadataRecord::FeatureLevelRaised {
-            level: REPLICATION_LEVEL,
-        }]);
+        let mut fixture = empty.at_level(REPLICATION_LEVEL);
         (1..=brokers).for_each(|broker| fixture.add(started(broker, 1)));
         fixture
     }
@@ -90,13 +90,9 @@ impl Fixture {
     /// Four brokers, and topic `t` with one partition on `replicas`.
     pub(super) fn on(replicas: &[i32], configs: &[(&str, &str)]) -> Self {
         let mut fixture = Self::of(4);
-        let configs = configs
-            .iter()
-            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let created = fixture.create(NewTopic {
             assignment: Some(vec![ids(replicas)]),
-            configs: configs.collect(),
-            ..topic("t")
+            ..configured("t", configs)
         });
         created.unwrap();
         fixture
@@ -162,6 +158,10 @@ impl Fixture {
 
     pub(super) fn fence(&mut self, broker: i32) {
         self.fence_together(&[broker]);
+    }
+
+    pub(super) fn fence_in_turn(&mut self, brokers: &[i32]) {
+        brokers.iter().for_each(|broker| self.fence(*broker));
     }
 
     pub(super) fn fence_together(&mut self, brokers: &[i32]) {

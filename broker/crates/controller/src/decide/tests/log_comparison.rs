@@ -11,9 +11,7 @@ const MINIMUM_1: &[(&str, &str)] = &[("min.insync.replicas", "1")];
 /// All three crash. The controller fences the leader, then 2, then 3.
 fn crashed(configs: &[(&str, &str)]) -> Fixture {
     let mut fixture = Fixture::on(&[1, 2, 3], configs).comparing();
-    [1, 2, 3]
-        .into_iter()
-        .for_each(|broker| fixture.fence(broker));
+    fixture.fence_in_turn(&[1, 2, 3]);
     fixture
 }
 
@@ -182,9 +180,7 @@ fn a_partition_whose_last_leader_is_damaged_is_offline_until_an_unclean_election
 #[test]
 fn below_level_3_nothing_is_compared() {
     let mut fixture = Fixture::on(&[1, 2, 3], MINIMUM_1);
-    [1, 2, 3]
-        .into_iter()
-        .for_each(|broker| fixture.fence(broker));
+    fixture.fence_in_turn(&[1, 2, 3]);
     returns(&mut fixture, 1, 600);
     assert_eq!(fixture.state(), "nobody leads [1,2,3] eligible [3]");
     assert_eq!(fixture.partition().log_reports, []);

@@ -20,11 +20,7 @@ fn mirror(name: &str, cluster_id: &str, first_epoch: i32) -> NewMirror {
 
 impl Fixture {
     fn for_mirrors() -> Self {
-        let mut fixture = Self::on(&[1], &[]);
-        fixture.apply(&[MetadataRecord::FeatureLevelRaised {
-            level: MIRROR_LEVEL,
-        }]);
-        fixture
+        Self::on(&[1], &[]).at_level(MIRROR_LEVEL)
     }
 
     fn change_mirror(&mut self, command: &Command) -> Result<TopicId, ErrorCode> {
@@ -134,9 +130,7 @@ fn a_topic_is_truncated_only_after_it_became_read_only_and_only_once() {
     };
     let ends = vec![70; count];
     assert_eq!(step(&mut fixture, id, 0, &[]), Err(UnsupportedVersion));
-    fixture.apply(&[MetadataRecord::FeatureLevelRaised {
-        level: REVERSAL_LEVEL,
-    }]);
+    fixture = fixture.at_level(REVERSAL_LEVEL);
     assert_eq!(step(&mut fixture, source, 100, &ends), Err(InvalidRequest));
     assert_eq!(step(&mut fixture, id, 0, &[]), Ok(id));
     assert_eq!(step(&mut fixture, id, 0, &[]), Ok(id));

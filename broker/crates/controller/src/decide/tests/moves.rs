@@ -337,9 +337,7 @@ fn a_partition_whose_last_complete_replica_is_abandoned_goes_on_with_what_anothe
 #[test]
 fn an_abandoned_partition_waits_for_its_last_leader_before_one_that_left_long_ago() {
     let mut fixture = Fixture::on(&[3, 1, 2], &[("durability", "written")]);
-    [3, 2, 1]
-        .into_iter()
-        .for_each(|broker| fixture.fence(broker));
+    fixture.fence_in_turn(&[3, 2, 1]);
     fixture.restart(1, ShutdownKind::PowerLost);
     fixture.fence(1);
     assert_eq!(fixture.remove(2, true), Ok(1));

@@ -8,13 +8,6 @@ use super::brokers::{cluster_of, fenced, started};
 use super::fixture::Fixture;
 use super::*;
 
-fn of(name: &str, partitions: i32) -> NewTopic {
-    NewTopic {
-        partitions: Some(partitions),
-        ..topic(name)
-    }
-}
-
 fn assigned(brokers: &[&[i32]]) -> Option<Vec<Vec<BrokerId>>> {
     let ids = |ids: &&[i32]| ids.iter().copied().map(BrokerId::new).collect();
     Some(brokers.iter().map(ids).collect())
@@ -28,8 +21,11 @@ fn homes(image: &MetadataImage, name: &str) -> Vec<i32> {
 
 #[test]
 fn a_topic_spreads_evenly_and_what_is_left_goes_to_who_holds_least() {
-    let (image, _) = create(&image_of_brokers(&[1, 2, 3]), &[of("a", 7), of("b", 1)]);
-    let (image, _) = create(&image, &[of("c", 1), of("d", 3)]);
+    let (image, _) = create(
+        &image_of_brokers(&[1, 2, 3]),
+        &[topic_of("a", 7), topic_of("b", 1)],
+    );
+    let (image, _) = create(&image, &[topic_of("c", 1), topic_of("d", 3)]);
     assert_eq!(homes(&image, "a"), [1, 1, 1, 2, 2, 3, 3]);
     assert_eq!([homes(&image, "b"), homes(&image, "c")], [[2], [3]]);
     assert_eq!(homes(&image, "d"), [1, 2, 3]);
@@ -37,7 +33,7 @@ fn a_topic_spreads_evenly_and_what_is_left_goes_to_who_holds_least() {
 
 #[test]
 fn what_a_broker_gets_of_a_topic_spreads_over_its_shards() {
-    let (image, _) = create(&image_of_brokers(&[1, 2, 3]), &[of("a", 9)]);
+    let (image, _) = create(&image_of_brokers(&[1, 2, 3]), &[topic_of("a", 9)]);
     let topic = image.topic("a").unwrap();
     let partitions = topic.indexed_partitions();
     let cores = partitions.map(|(index, it)| (it.leader, shard_of(topic.id, index, it.slot(), 3)));
@@ -51,7 +47,7 @@ fn few_partitions_go_to_different_racks() {
         rack: Some(rack.to_owned()),
         ..started(id, 1)
     }));
-    let (image, _) = create(&image, &[of("a", 3), of("b", 3)]);
+    let (image, _) = create(&image, &[topic_of("a", 3), topic_of("b", 3)]);
     assert_eq!(
         [homes(&image, "a"), homes(&image, "b")],
         [[1, 3, 5], [2, 4, 6]]
@@ -61,7 +57,7 @@ fn few_partitions_go_to_different_racks() {
 #[test]
 fn a_fenced_broker_gets_no_partitions() {
     let image = fenced(&image_of_brokers(&[1, 2, 3]), 2);
-    let (next, _) = create(&image, &[of(OFFSETS_TOPIC, 4)]);
+    let (next, _) = create(&image, &[topic_of(OFFSETS_TOPIC, 4)]);
     assert_eq!(homes(&next, OFFSETS_TOPIC), [1, 1, 3, 3]);
     let (_, outcomes) = create(&fenced(&fenced(&image, 1), 3), &[topic("a")]);
     assert_eq!(
@@ -159,7 +155,7 @@ fn replicas_and_the_load_of_a_failed_broker_spread_evenly() {
         let mut fixture = Fixture::of(brokers);
         let created = fixture.create(NewTopic {
             replication_factor: Some(factor),
-            ..of("t", brokers * 12)
+            ..topic_of("t", brokers * 12)
         });
         created.unwrap();
         let placed = replicas(&fixture, "t");
@@ -188,7 +184,7 @@ fn the_replicas_of_a_partition_are_in_different_racks() {
             ..started(broker, 1)
         });
     }
-    fixture.create(of("t", 12)).unwrap();
+    fixture.create(topic_of("t", 12)).unwrap();
     for brokers in replicas(&fixture, "t") {
         let its_racks = brokers.iter().map(|it| racks[*it as usize - 1]);
         assert_eq!(its_racks.collect::<BTreeSet<_>>().len(), 3, "{brokers:?}");
@@ -199,12 +195,12 @@ fn the_replicas_of_a_partition_are_in_different_racks() {
 fn a_broker_that_is_away_or_drained_gets_replicas_only_where_the_others_are_too_few() {
     let mut fixture = Fixture::of(4);
     fixture.fence(1);
-    fixture.create(of("a", 3)).unwrap();
+    fixture.create(topic_of("a", 3)).unwrap();
     assert!(!replicas(&fixture, "a").concat().contains(&1));
     fixture.drain(2, Drain::Leaders).unwrap();
     let created = fixture.create(NewTopic {
         replication_factor: Some(4),
-        ..of("t", 1)
+        ..topic_of("t", 1)
     });
     created.unwrap();
     assert_eq!(fixture.state(), "3 leads [3,4,2,1] sync [3,4,2]");

@@ -37,11 +37,7 @@ fn advance(start: i64) -> RangeChange {
 
 impl Fixture {
     fn ready_for_tiering() -> Self {
-        let mut fixture = Self::on(&[1, 2, 3], &[]);
-        fixture.apply(&[MetadataRecord::FeatureLevelRaised {
-            level: TIERING_LEVEL,
-        }]);
-        fixture
+        Self::on(&[1, 2, 3], &[]).at_level(TIERING_LEVEL)
     }
 
     /// `t` has the log `LOG`.
@@ -117,14 +113,7 @@ impl Fixture {
             topics,
             validate_only: false,
         };
-        let decision = decide(
-            rules,
-            &self.image,
-            &PlacerInputs::default(),
-            &[],
-            &command,
-            &mut || TopicId::ZERO,
-        );
+        let decision = decide_under(rules, &self.image, &command);
         assert_eq!(decision.records, []);
         let Outcome::AlterTopicConfigs(mut results) = decision.outcome else {
             panic!()
@@ -206,10 +195,7 @@ fn a_tiered_topic_refuses_conflicts_from_its_own_settings_and_from_defaults() {
 
 #[test]
 fn a_second_broker_joins_tiered_topics_only_with_a_common_store() {
-    let mut fixture = Fixture::of(1);
-    fixture.apply(&[MetadataRecord::FeatureLevelRaised {
-        level: TIERING_LEVEL,
-    }]);
+    let mut fixture = Fixture::of(1).at_level(TIERING_LEVEL);
     assert_eq!(
         tiering::check_joining(&without_store(), &fixture.image, id(2)),
         Ok(())

@@ -2,40 +2,44 @@
 
 use super::*;
 
-#[test]
-fn settings_are_altered_one_by_one() {
-    let orders = NewTopic {
-        configs: vec![("segment.ms".to_owned(), "1000".to_owned())],
-        ..topic("orders")
-    };
-    let (image, _) = create(&image_of_brokers(&[1]), &[orders]);
-    let alter = |changes: &[(&str, Option<&str>)], validate_only| Command::AlterTopicConfigs {
-        topics: vec![AlterTopic {
-            name: "orders".to_owned(),
-            changes: config_changes(changes),
-        }],
+fn alter_topic(
+    image: &MetadataImage,
+    name: &str,
+    changes: &[(&str, Option<&str>)],
+    validate_only: bool,
+) -> (MetadataImage, Result<String, TopicError>) {
+    let (name, changes) = (name.to_owned(), config_changes(changes));
+    let command = Command::AlterTopicConfigs {
+        topics: vec![AlterTopic { name, changes }],
         validate_only,
     };
-    let result = |outcome| match outcome {
-        Outcome::AlterTopicConfigs(mut outcomes) => outcomes.remove(0),
-        other => panic!("{other:?}"),
-    };
+    match run(image, &command) {
+        (next, Outcome::AlterTopicConfigs(mut outcomes)) => (next, outcomes.remove(0)),
+        (_, other) => panic!("{other:?}"),
+    }
+}
 
-    let (next, outcome) = run(
+#[test]
+fn settings_are_altered_one_by_one() {
+    let orders = configured("orders", &[("segment.ms", "1000")]);
+    let (image, _) = create(&image_of_brokers(&[1]), &[orders]);
+    let (next, outcome) = alter_topic(
         &image,
-        &alter(&[("retention.ms", Some("1h")), ("segment.ms", None)], false),
+        "orders",
+        &[("retention.ms", Some("1h")), ("segment.ms", None)],
+        false,
     );
-    assert!(result(outcome).is_ok());
+    assert!(outcome.is_ok());
     let configs = &next.topic("orders").unwrap().configs;
     assert_eq!(configs.len(), 1);
     assert_eq!(configs["retention.ms"], "3600000");
 
-    let (same, outcome) = run(&next, &alter(&[("retention.ms", Some("3600000"))], false));
-    assert!(result(outcome).is_ok());
+    let (same, outcome) = alter_topic(&next, "orders", &[("retention.ms", Some("3600000"))], false);
+    assert!(outcome.is_ok());
     assert_eq!(same.offset, next.offset, "no change, no record");
 
-    let (same, outcome) = run(&next, &alter(&[("retention.ms", Some("5"))], true));
-    assert!(result(outcome).is_ok());
+    let (same, outcome) = alter_topic(&next, "orders", &[("retention.ms", Some("5"))], true);
+    assert!(outcome.is_ok());
     assert_eq!(same, next, "only validated");
 
     for (changes, code) in [
@@ -49,56 +53,32 @@ fn settings_are_altered_one_by_one() {
             ErrorCode::InvalidRequest,
         ),
     ] {
-        let (same, outcome) = run(&next, &alter(changes, false));
-        assert_eq!(rejection(&result(outcome)).0, code);
+        let (same, outcome) = alter_topic(&next, "orders", changes, false);
+        assert_eq!(rejection(&outcome).0, code);
         assert_eq!(same, next);
     }
-    let elsewhere = Command::AlterTopicConfigs {
-        topics: vec![AlterTopic {
-            name: "none".to_owned(),
-            changes: Vec::new(),
-        }],
-        validate_only: false,
-    };
-    let (_, outcome) = run(&next, &elsewhere);
-    assert_eq!(
-        rejection(&result(outcome)).0,
-        ErrorCode::UnknownTopicOrPartition
-    );
+    let (_, outcome) = alter_topic(&next, "none", &[], false);
+    assert_eq!(rejection(&outcome).0, ErrorCode::UnknownTopicOrPartition);
 }
 
 /// A conflict that an older version accepted stays, and does not block changes to other configs.
 #[test]
 fn settings_that_exclude_each_other_are_rejected_when_one_of_them_is_set() {
     let image = image_of_brokers(&[1]);
-    let orders = |configs: &[(&str, &str)]| NewTopic {
-        configs: configs
-            .iter()
-            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
-            .collect(),
-        ..topic("orders")
-    };
+    let orders = |configs: &[(&str, &str)]| configured("orders", configs);
     let lags = [
         ("min.compaction.lag.ms", "2000"),
         ("max.compaction.lag.ms", "1000"),
     ];
     let (_, outcomes) = create(&image, &[orders(&lags)]);
-    let (code, message) = rejection(&outcomes[0]);
-    assert_eq!(code, ErrorCode::InvalidConfig);
-    assert!(message.contains("`min.compaction.lag.ms`"), "{message}");
+    assert_rejected(
+        &outcomes[0],
+        ErrorCode::InvalidConfig,
+        "`min.compaction.lag.ms`",
+    );
 
     let alter = |image: &MetadataImage, changes: &[(&str, Option<&str>)]| {
-        let command = Command::AlterTopicConfigs {
-            topics: vec![AlterTopic {
-                name: "orders".to_owned(),
-                changes: config_changes(changes),
-            }],
-            validate_only: false,
-        };
-        match run(image, &command) {
-            (next, Outcome::AlterTopicConfigs(mut outcomes)) => (next, outcomes.remove(0)),
-            (_, other) => panic!("{other:?}"),
-        }
+        alter_topic(image, "orders", changes, false)
     };
     let (image, _) = create(&image, &[orders(&[("min.compaction.lag.ms", "2000")])]);
     let (same, outcome) = alter(&image, &[("max.compaction.lag.ms", Some("1000"))]);
@@ -211,10 +191,7 @@ fn defaults_of_brokers_must_agree_and_take_little_space() {
     );
     let set = |owner: &SettingsOwner, name: &str, value: &str| AlterSettings {
         owner: owner.clone(),
-        changes: vec![ConfigChange {
-            name: name.to_owned(),
-            value: Some(value.to_owned()),
-        }],
+        changes: config_changes(&[(name, Some(value))]),
     };
     let alter = |image: &MetadataImage, owners: Vec<AlterSettings>| {
         let command = Command::AlterSettings {
@@ -251,10 +228,7 @@ fn defaults_of_brokers_must_agree_and_take_little_space() {
     assert_eq!(codes[kept], Some(ErrorCode::PolicyViolation));
     let unset = AlterSettings {
         owner: groups(0),
-        changes: vec![ConfigChange {
-            name: "consumer.session.timeout.ms".to_owned(),
-            value: None,
-        }],
+        changes: config_changes(&[("consumer.session.timeout.ms", None)]),
     };
     let owners = vec![
         unset,

@@ -26,9 +26,8 @@ fn cluster(shards: &[u16]) -> MetadataImage {
 
 fn topics(prefix: &str, count: usize, partitions: i32) -> Vec<NewTopic> {
     let new = |number| NewTopic {
-        partitions: Some(partitions),
         replication_factor: Some(1),
-        ..topic(&format!("{prefix}{number}"))
+        ..topic_of(&format!("{prefix}{number}"), partitions)
     };
     (0..count).map(new).collect()
 }
@@ -119,9 +118,8 @@ fn partitions_that_are_assigned_to_brokers_in_turn_use_all_shards() {
 #[test]
 fn unequal_brokers_lead_and_follow_on_all_their_shards() {
     let new = NewTopic {
-        partitions: Some(96),
         replication_factor: Some(3),
-        ..topic("t")
+        ..topic_of("t", 96)
     };
     let (image, _) = create(&cluster(&[32, 31, 24]), &[new]);
     assert_eq!(leading_shards(&image), 32 + 31 + 24);

@@ -132,12 +132,7 @@ fn similar_disks_on_both_sides_of_a_limit_share_a_new_topic() {
     for used in [[79, 81], [89, 91]] {
         let mut fixture = Fixture::of(6);
         measure(&mut fixture, &used.repeat(3));
-        fixture
-            .create(NewTopic {
-                partitions: Some(60),
-                ..topic("a")
-            })
-            .unwrap();
+        fixture.create(topic_of("a", 60)).unwrap();
         for load in (1..=6).map(|it| fixture.image.load_of(id(it))) {
             assert!(
                 load.leaders == 10 && load.replicas.abs_diff(30) <= 1,

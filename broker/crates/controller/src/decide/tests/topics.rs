@@ -23,13 +23,7 @@ fn a_topic_takes_the_brokers_defaults() {
 #[test]
 fn a_topics_settings_are_checked_and_stored_in_kafkas_spelling() {
     let image = image_of_brokers(&[1]);
-    let with = |pairs: &[(&str, &str)]| NewTopic {
-        configs: pairs
-            .iter()
-            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
-            .collect(),
-        ..topic("orders")
-    };
+    let with = |pairs: &[(&str, &str)]| configured("orders", pairs);
     let (next, outcomes) = create(&image, &[with(&[("segment.bytes", "2 MiB")])]);
     let orders = next.topic("orders").unwrap();
     assert_eq!(orders.configs["segment.bytes"], "2097152");
@@ -65,10 +59,6 @@ fn a_topics_settings_are_checked_and_stored_in_kafkas_spelling() {
 fn one_rejected_topic_does_not_stop_the_others() {
     let image = image_of_brokers(&[1]);
     let (image, _) = create(&image, &[topic("taken"), topic("a.b")]);
-    let many = |partitions| NewTopic {
-        partitions: Some(partitions),
-        ..topic("many")
-    };
     let (next, outcomes) = create(
         &image,
         &[
@@ -98,10 +88,8 @@ fn one_rejected_topic_does_not_stop_the_others() {
     assert_eq!(next.topics().len(), 3);
 
     for partitions in [0, -1, 101, i32::MAX] {
-        let (_, outcomes) = create(&image, &[many(partitions)]);
-        let (code, message) = rejection(&outcomes[0]);
-        assert_eq!(code, ErrorCode::InvalidPartitions);
-        assert!(message.contains("1 to 100"), "{message}");
+        let (_, outcomes) = create(&image, &[topic_of("many", partitions)]);
+        assert_rejected(&outcomes[0], ErrorCode::InvalidPartitions, "1 to 100");
     }
     let (_, outcomes) = create(&image, &[topic("x.y"), topic("x_y")]);
     assert!(outcomes[0].is_ok());
@@ -111,16 +99,17 @@ fn one_rejected_topic_does_not_stop_the_others() {
 #[test]
 fn the_cluster_holds_a_bounded_number_of_partitions() {
     let image = image_of_brokers(&[1]);
-    let of = |name: &str, partitions| NewTopic {
-        partitions: Some(partitions),
-        ..topic(name)
-    };
-    let (next, outcomes) = create(&image, &[of("a", 100), of("b", 51), of("c", 50)]);
+    let (next, outcomes) = create(
+        &image,
+        &[topic_of("a", 100), topic_of("b", 51), topic_of("c", 50)],
+    );
     assert!(outcomes[0].is_ok() && outcomes[2].is_ok());
-    let (code, message) = rejection(&outcomes[1]);
-    assert_eq!(code, ErrorCode::PolicyViolation);
-    assert!(message.contains("`partitions.max` (150)"), "{message}");
-    let (_, outcomes) = create(&next, &[of("d", 1)]);
+    assert_rejected(
+        &outcomes[1],
+        ErrorCode::PolicyViolation,
+        "`partitions.max` (150)",
+    );
+    let (_, outcomes) = create(&next, &[topic_of("d", 1)]);
     assert_eq!(rejection(&outcomes[0]).0, ErrorCode::PolicyViolation);
 }
 
@@ -178,14 +167,7 @@ fn no_topic_is_deleted_while_that_is_disabled() {
     let command = Command::DeleteTopics {
         topics: vec![TopicSelector::Name("a".to_owned())],
     };
-    let decision = decide(
-        &rules,
-        &image,
-        &PlacerInputs::default(),
-        &[],
-        &command,
-        &mut || TopicId::ZERO,
-    );
+    let decision = decide_under(&rules, &image, &command);
     assert!(decision.records.is_empty());
     let Outcome::DeleteTopics(outcomes) = &decision.outcome else {
         panic!("{decision:?}");

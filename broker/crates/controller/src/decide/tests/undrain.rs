@@ -7,15 +7,9 @@ use super::brokers::started;
 use super::fixture::{Fixture, ids};
 use super::*;
 
-fn at_level(level: u16, replicas: &[i32]) -> Fixture {
-    let mut fixture = Fixture::on(replicas, &[]);
-    fixture.apply(&[MetadataRecord::FeatureLevelRaised { level }]);
-    fixture
-}
-
 /// Broker 1's replica is on its way to broker 4, and broker 5 is free.
 fn draining_1() -> Fixture {
-    let mut fixture = at_level(DRAIN_MOVES_LEVEL, &[1, 2, 3]);
+    let mut fixture = Fixture::on(&[1, 2, 3], &[]).at_level(DRAIN_MOVES_LEVEL);
     fixture.drain(1, Drain::Replicas).unwrap();
     fixture.add(started(5, 5));
     fixture
@@ -62,7 +56,7 @@ fn an_operators_reassignment_goes_on() {
     assert_eq!(target_after_undrain(&mut later, 1), ids(&[4, 2, 3]));
 
     for target in [[1, 3], [3, 2]] {
-        let mut earlier = at_level(DRAIN_MOVES_LEVEL, &[1, 2]);
+        let mut earlier = Fixture::on(&[1, 2], &[]).at_level(DRAIN_MOVES_LEVEL);
         earlier.reassign(Some(&target)).unwrap();
         earlier.drain(1, Drain::Replicas).unwrap();
         assert_eq!(target_after_undrain(&mut earlier, 1), ids(&target));
@@ -89,14 +83,14 @@ fn the_moves_go_on_while_the_broker_is_down() {
 
 #[test]
 fn nothing_is_recorded_below_the_feature_level() {
-    let mut fixture = at_level(DRAIN_MOVES_LEVEL - 1, &[1, 2, 3]);
+    let mut fixture = Fixture::on(&[1, 2, 3], &[]).at_level(DRAIN_MOVES_LEVEL - 1);
     fixture.drain(1, Drain::Replicas).unwrap();
     assert_eq!(fixture.partition().placement.drain_moves, []);
 }
 
 /// The partition is pinned to 1,3,2, the controller replaces dead broker 3 with 4, and 5 is free.
 fn replacing_3() -> Fixture {
-    let mut fixture = at_level(DRAIN_MOVES_LEVEL, &[1, 3, 2]);
+    let mut fixture = Fixture::on(&[1, 3, 2], &[]).at_level(DRAIN_MOVES_LEVEL);
     fixture.reassign(Some(&[1, 3, 2])).unwrap();
     fixture.add(started(5, 5));
     fixture.fence(3);
