@@ -262,15 +262,7 @@ fn nothing_but_a_proof_is_accepted_after_the_hello() {
         cluster_id: None,
         body_crc: 0,
     };
-    let large = FrameHeader::for_frame(
-        FrameKind::Request,
-        PeerProof::API,
-        0,
-        &[],
-        1 << 20,
-        &CALL_LIMITS,
-    );
-    let large = Bytes::copy_from_slice(&large.unwrap().encode());
+    let large = header_of(PeerProof::API, 1 << 20);
     for bytes in [wire::frame(FrameKind::Request, 0, &call, &[]), large] {
         Pair::run(1, async move |pair| {
             let mut stranger = RawConnection::connect().await;
@@ -328,16 +320,13 @@ fn a_handshake_that_does_not_name_this_node_is_good_for_asking_who_is_there() {
     });
 }
 
-fn header_of_call(body: usize) -> Bytes {
-    let header = FrameHeader::for_frame(
-        FrameKind::Request,
-        PeerCall::API,
-        0,
-        &[],
-        body,
-        &CALL_LIMITS,
-    );
+fn header_of(api: u16, body: usize) -> Bytes {
+    let header = FrameHeader::for_frame(FrameKind::Request, api, 0, &[], body, &CALL_LIMITS);
     Bytes::copy_from_slice(&header.unwrap().encode())
+}
+
+fn header_of_call(body: usize) -> Bytes {
+    header_of(PeerCall::API, body)
 }
 
 #[test]
