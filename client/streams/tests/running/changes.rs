@@ -9,11 +9,10 @@ use corelog_streams::{
 };
 
 use super::harness::{
-    CHANGELOG, Cluster, TIMEOUT, assert_mentions, counting, failure, first_partition, start,
+    CHANGELOG, Cluster, RESET, TIMEOUT, assert_mentions, counting, failure, first_partition, start,
 };
 use super::tables::summing;
 
-const RESET: &str = "corelog streams reset app";
 const REPARTITION: &str = "app-views-repartition";
 
 fn topology(add: impl FnOnce(&StreamsBuilder)) -> Topology {

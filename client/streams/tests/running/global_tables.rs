@@ -1,17 +1,8 @@
 //! A join with a global table reports the rows that it meets out of the order of time.
 
-use corelog_client::ProducerRecord;
-use corelog_streams::{Streams, StreamsBuilder, Text, Timestamp};
+use corelog_streams::{Streams, StreamsBuilder, Text};
 
 use super::harness::{Cluster, TIMEOUT, start, until};
-
-async fn send(cluster: &Cluster, topic: &str, key: &str, value: Option<&str>, time: i64) {
-    let record = ProducerRecord {
-        value: value.map(str::as_bytes),
-        ..ProducerRecord::to(topic).key(key)
-    };
-    cluster.send(record.timestamp(Timestamp::new(time))).await;
-}
 
 async fn until_reported(streams: &Streams, newer_rows: u64, late_rows: u64) {
     until(async || {
@@ -32,18 +23,18 @@ async fn deleted_and_late_rows_are_reported_also_across_a_restart() {
         .left_join_global(&rows, |key, _| key.clone(), |_, _, row| row.is_some())
         .to("out", Text);
     let (topology, config) = (builder.build().unwrap(), cluster.config("a"));
-    send(&cluster, "rows", "gone", Some(""), 1).await;
-    send(&cluster, "rows", "gone", None, 9).await;
+    cluster.write_at("rows", "gone=", 1).await;
+    cluster.write_at("rows", "gone", 9).await;
     let streams = start(&topology, &config).await;
-    send(&cluster, "in", "gone", Some(""), 5).await;
-    send(&cluster, "in", "late", Some(""), 5).await;
+    cluster.write_at("in", "gone=", 5).await;
+    cluster.write_at("in", "late=", 5).await;
     assert_eq!(cluster.read("out", 2).await, ["gone=false", "late=false"]);
-    send(&cluster, "rows", "late", Some(""), 3).await;
+    cluster.write_at("rows", "late=", 3).await;
     until_reported(&streams, 1, 1).await;
     streams.close_and_leave(TIMEOUT).await.unwrap();
 
-    send(&cluster, "rows", "late", Some(""), 4).await;
-    send(&cluster, "in", "gone", Some(""), 6).await;
+    cluster.write_at("rows", "late=", 4).await;
+    cluster.write_at("in", "gone=", 6).await;
     let streams = start(&topology, &config).await;
     until_reported(&streams, 1, 1).await;
     streams.close(TIMEOUT).await.unwrap();

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use corelog_client::{MorePartitions, PartitionIndex, ProducerRecord};
+use corelog_client::{PartitionIndex, ProducerRecord};
 use corelog_streams::{StreamsBuilder, Text, TimeWindows, Timestamp};
 
-use super::harness::{Cluster, TIMEOUT, assert_mentions, start, until_running};
+use super::harness::{Cluster, TIMEOUT, assert_mentions, error_of, start, until_running};
 
 async fn cluster(topics: &[(&str, i32)]) -> Cluster {
     let options = [
@@ -13,12 +13,6 @@ async fn cluster(topics: &[(&str, i32)]) -> Cluster {
         "--set=group.consumer.heartbeat.interval.ms=100",
     ];
     Cluster::with_broker_options(topics, &options).await
-}
-
-async fn grow(cluster: &Cluster, topic: &str, count: i32) {
-    let name = topic.to_owned();
-    let more = [MorePartitions { name, count }];
-    cluster.admin.create_partitions(&more).await.unwrap();
 }
 
 #[tokio::test]
@@ -34,7 +28,7 @@ async fn a_new_partition_before_a_repartition_is_read_from_its_beginning() {
     let config = cluster.config("a").set("auto.offset.reset", "latest");
     let streams = start(&builder.build().unwrap(), &config).await;
     until_running(&streams, 2).await;
-    grow(&cluster, "in", 2).await;
+    cluster.grow("in", 2).await;
     for partition in [1, 0].map(PartitionIndex::new) {
         let record = ProducerRecord::to("in").partition(partition);
         cluster.send(record.value("k")).await;
@@ -56,7 +50,7 @@ async fn latest_skips_the_records_before_the_first_start_but_none_of_an_added_pa
     until_running(&streams, 1).await;
     streams.close_and_leave(TIMEOUT).await.unwrap();
 
-    grow(&cluster, "in", 2).await;
+    cluster.grow("in", 2).await;
     let record = ProducerRecord::to("in").partition(PartitionIndex::new(1));
     cluster.send(record.value("added")).await;
     let streams = start(&topology, &config).await;
@@ -73,19 +67,16 @@ async fn merged_topics_must_both_grow() {
     let topology = builder.build().unwrap();
     let streams = start(&topology, &cluster.config("a")).await;
     until_running(&streams, 1).await;
-    grow(&cluster, "left", 2).await;
-    grow(&cluster, "right", 2).await;
+    cluster.grow("left", 2).await;
+    cluster.grow("right", 2).await;
     until_running(&streams, 2).await;
     streams.close(TIMEOUT).await.unwrap();
 
     let config = cluster.config("a").set("metadata.max.age.ms", 100);
     let streams = start(&topology, &config).await;
-    grow(&cluster, "right", 3).await;
-    let ended = tokio::time::timeout(TIMEOUT, streams.ended()).await;
-    assert_mentions(
-        &ended.unwrap().unwrap_err().to_string(),
-        &["left has 2, right has 3"],
-    );
+    cluster.grow("right", 3).await;
+    let message = error_of(streams.ended()).await;
+    assert_mentions(&message, &["left has 2, right has 3"]);
 }
 
 /// The old partition's time passes the window before the group has told anyone of the new partition.
@@ -103,7 +94,7 @@ async fn windows_wait_for_a_new_partition_that_has_no_task_yet() {
         .to("out", Text);
     let streams = start(&builder.build().unwrap(), &cluster.config("a")).await;
     until_running(&streams, 2).await;
-    grow(&cluster, "in", 2).await;
+    cluster.grow("in", 2).await;
     for (partition, time) in [(1, 100), (1, 9_000), (0, 100), (0, 9_000)] {
         let record = ProducerRecord::to("in").partition(PartitionIndex::new(partition));
         cluster

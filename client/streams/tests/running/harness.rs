@@ -4,16 +4,20 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use corelog_client::{
-    Admin, ClientConfig, ConfigChange, Consumer, ConsumerRecord, DeleteUntil, NewTopic, Offset,
-    OffsetQuery, PartitionIndex, Producer, ProducerRecord, TopicPartition,
+    Admin, ClientConfig, ConfigChange, Consumer, ConsumerRecord, DeleteUntil, MorePartitions,
+    NewTopic, Offset, OffsetQuery, PartitionIndex, Producer, ProducerRecord, Timestamp,
+    TopicPartition,
 };
 use corelog_harness::{StandaloneBroker, found_within};
-use corelog_streams::{Streams, StreamsBuilder, StreamsError, TaskState, Text, Topology};
+use corelog_streams::{
+    Materialized, Streams, StreamsBuilder, StreamsError, TaskState, Text, Topology,
+};
 use tempfile::TempDir;
 
 /// Below the group's session timeout, so that a test fails if it has to wait for that.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(40);
 pub(super) const CHANGELOG: &str = "app-counts-changelog";
+pub(super) const RESET: &str = "corelog streams reset app";
 
 const BROKER_OPTIONS: [&str; 2] = [
     "--set=offsets.topic.num.partitions=1",
@@ -58,15 +62,7 @@ impl Cluster {
             .set("bootstrap.servers", broker.native())
             .set("retry.backoff.ms", 10);
         let admin = Admin::new(&connection).await.unwrap();
-        let topics = topics.iter().map(|(name, partitions)| NewTopic {
-            name: (*name).to_owned(),
-            partitions: Some(*partitions),
-            replication_factor: None,
-            configs: Vec::new(),
-        });
-        for created in admin.create_topics(&Vec::from_iter(topics)).await.unwrap() {
-            created.unwrap();
-        }
+        create_topics(&admin, topics).await;
         Self {
             admin,
             producer: Producer::new(&connection).await.unwrap(),
@@ -102,15 +98,16 @@ impl Cluster {
     /// Sends records that are spelled `key=value`, or `key` for a tombstone.
     pub(super) async fn write(&self, topic: &str, records: impl IntoIterator<Item: AsRef<str>>) {
         for record in records {
-            let mut parts = record.as_ref().split('=').map(str::as_bytes);
-            let record = ProducerRecord {
-                key: parts.next(),
-                value: parts.next(),
-                ..ProducerRecord::to(topic)
-            };
+            let record = parsed(topic, record.as_ref());
             drop(self.producer.send(record).await.unwrap());
         }
         self.producer.flush().await.unwrap();
+    }
+
+    /// Sends one such record with this timestamp.
+    pub(super) async fn write_at(&self, topic: &str, record: &str, time: i64) {
+        let record = parsed(topic, record).timestamp(Timestamp::new(time));
+        self.send(record).await;
     }
 
     /// Waits for at least `count` committed records of partition 0, and returns them as `key=value`.
@@ -160,18 +157,13 @@ impl Cluster {
     }
 
     pub(super) async fn create(&self, topic: &str) {
-        let topic = NewTopic {
-            name: topic.to_owned(),
-            partitions: Some(1),
-            replication_factor: None,
-            configs: Vec::new(),
-        };
-        self.admin
-            .create_topics(&[topic])
-            .await
-            .unwrap()
-            .remove(0)
-            .unwrap();
+        create_topics(&self.admin, &[(topic, 1)]).await;
+    }
+
+    pub(super) async fn grow(&self, topic: &str, count: i32) {
+        let name = topic.to_owned();
+        let more = [MorePartitions { name, count }];
+        self.admin.create_partitions(&more).await.unwrap();
     }
 
     /// Waits until the last committed record of partition 0 is this one.
@@ -198,6 +190,27 @@ impl Cluster {
     }
 }
 
+async fn create_topics(admin: &Admin, topics: &[(&str, i32)]) {
+    let topics = topics.iter().map(|(name, partitions)| NewTopic {
+        name: (*name).to_owned(),
+        partitions: Some(*partitions),
+        replication_factor: None,
+        configs: Vec::new(),
+    });
+    for created in admin.create_topics(&Vec::from_iter(topics)).await.unwrap() {
+        created.unwrap();
+    }
+}
+
+fn parsed<'a>(topic: &'a str, spelled: &'a str) -> ProducerRecord<'a> {
+    let mut parts = spelled.split('=').map(str::as_bytes);
+    ProducerRecord {
+        key: parts.next(),
+        value: parts.next(),
+        ..ProducerRecord::to(topic)
+    }
+}
+
 fn spelled(record: ConsumerRecord) -> String {
     let parts = [record.key, record.value].map(Option::unwrap_or_default);
     String::from_utf8(parts.join(&b'=')).unwrap()
@@ -208,7 +221,7 @@ pub(super) fn first_partition(topic: &str) -> TopicPartition {
 }
 
 /// Writes the count of its key for every record.
-pub(super) fn counting(store: &str) -> Topology {
+pub(super) fn counting(store: impl Materialized<u64>) -> Topology {
     let builder = StreamsBuilder::new();
     builder
         .stream::<String, String>("in", Text)
@@ -246,11 +259,13 @@ pub(super) async fn failure(topology: &Topology, config: &ClientConfig) -> Strin
             .ended()
             .await
     };
-    tokio::time::timeout(TIMEOUT, run)
-        .await
-        .unwrap()
-        .unwrap_err()
-        .to_string()
+    error_of(run).await
+}
+
+/// The message of the error with which `run` ends in time.
+pub(super) async fn error_of(run: impl Future<Output = Result<(), impl ToString>>) -> String {
+    let ended = tokio::time::timeout(TIMEOUT, run).await.unwrap();
+    ended.unwrap_err().to_string()
 }
 
 #[track_caller]

@@ -7,7 +7,7 @@ use corelog_streams::{
     BoxError, Decode, Encode, Processor, ProcessorContext, StreamsBuilder, Text,
 };
 
-use super::harness::{Cluster, TIMEOUT, first_partition, start, until};
+use super::harness::{Cluster, TIMEOUT, start, until};
 use super::warnings::Warnings;
 
 /// Blocks a thread of the instance until the test releases it.
@@ -65,12 +65,7 @@ impl Processor<String, String> for Ignore {
 #[tokio::test]
 async fn a_refused_position_within_the_log_is_tried_again() {
     let cluster = Cluster::with_topics(&[("growing", 1), ("global", 1), ("out", 1)]).await;
-    let offsets = [(first_partition("growing"), Offset::new(2).into())];
-    cluster
-        .admin
-        .alter_group_offsets("app", &offsets.into())
-        .await
-        .unwrap();
+    cluster.set_offset("growing", Offset::new(2)).await;
     let (worker, state_thread) = (Pause::default(), Pause::default());
     let builder = StreamsBuilder::new();
     drop(builder.global_table::<String, ()>("global", state_thread.clone(), "global"));

@@ -3,11 +3,10 @@
 use std::ops::RangeBounds;
 use std::time::Duration;
 
-use corelog_client::ProducerRecord;
 use corelog_streams::IsolationLevel::ReadUncommitted;
 use corelog_streams::{
     BoxError, Key, PartitionIndex, QueryError, ReadOnlyStore, ReadOnlyWindowStore, SessionWindows,
-    StreamsBuilder, Text, TimeWindows, Timestamp,
+    StreamsBuilder, Text, TimeWindows,
 };
 
 use super::harness::{
@@ -192,8 +191,7 @@ async fn no_kind_of_query_sees_the_open_transaction_unless_it_asks_to() {
     // Each record makes the windows of the one before expire, and is committed by `close`.
     for (count, time, committed) in [(1, 0, &[][..]), (2, 100, &[0]), (3, 200, &[100])] {
         let streams = start(&topology, &config).await;
-        let record = ProducerRecord::to("in").key("k").value("");
-        cluster.send(record.timestamp(Timestamp::new(time))).await;
+        cluster.write_at("in", "k=", time).await;
         let counts = streams.store::<String, u64>("counts").unwrap();
         let latest = counts.clone().with_isolation(ReadUncommitted);
         until(async || latest.get(&key).await.is_ok_and(|it| it == Some(count))).await;

@@ -8,7 +8,6 @@ mod topology;
 use std::process::Command;
 
 use corelog_client::{ClientConfig, GroupConsumer, Producer, ProducerRecord};
-use corelog_streams::Timestamp;
 
 use super::harness::{Cluster, TIMEOUT, assert_mentions, failure, start, until};
 use topology::topology;
@@ -23,11 +22,6 @@ async fn released_cluster(name: &str) -> Cluster {
     assert!(unpacked.unwrap().success());
     let options = ["--set=offsets.retention.minutes=2147483647"];
     Cluster::in_directory(dir, &[], &options, ClientConfig::new()).await
-}
-
-async fn send(cluster: &Cluster, topic: &str, key: &str, value: &str, time: i64) {
-    let record = ProducerRecord::to(topic).key(key).value(value);
-    cluster.send(record.timestamp(Timestamp::new(time))).await;
 }
 
 #[tokio::test]
@@ -87,19 +81,19 @@ async fn a_standby_leaves_a_table_alone_that_is_not_yet_copied() {
 async fn carry_on(cluster: &Cluster) {
     let streams = start(&topology(), &cluster.config("a")).await;
     cluster.until_last("total", "all=190").await;
-    send(cluster, "views", "user", "home", 2_000).await;
+    cluster.write_at("views", "user=home", 2_000).await;
     cluster.until_last("pages", "home=4").await;
-    send(cluster, "orders", "b", "2", 3_000).await;
+    cluster.write_at("orders", "b=2", 3_000).await;
     assert_eq!(cluster.read("bills", 2).await, ["a=7", "b=14"]);
     streams.close_and_leave(TIMEOUT).await.unwrap();
 
     let streams = start(&topology(), &cluster.config("b")).await;
     cluster.write("accounts", ["a", "d=1"]).await;
     cluster.until_last("total", "all=61").await;
-    send(cluster, "orders", "a", "3", 4_000).await;
+    cluster.write_at("orders", "a=3", 4_000).await;
     assert_eq!(cluster.read("bills", 3).await, ["a=7", "b=14", "a=21"]);
-    send(cluster, "views", "user", "pay", 3_000).await;
-    send(cluster, "views", "user", "home", 600_000).await;
+    cluster.write_at("views", "user=pay", 3_000).await;
+    cluster.write_at("views", "user=home", 600_000).await;
     cluster.until_last("pages", "home=5").await;
     assert_eq!(cluster.read("paid", 1).await, ["user=cart pay"]);
     assert_eq!(cluster.read("minutes", 1).await, ["user=6"]);
@@ -112,9 +106,7 @@ async fn carry_on(cluster: &Cluster) {
 #[tokio::test]
 async fn joins_with_tables_carry_on_in_a_backlog() {
     let cluster = released_cluster("ce5f23e-joins").await;
-    let deletion = ProducerRecord::to("items").key("deleted");
-    let deletion = deletion.timestamp(Timestamp::new(4_000));
-    cluster.send(deletion).await;
+    cluster.write_at("items", "deleted", 4_000).await;
     for (topic, keys, value, time) in [
         ("orders", "second", "ann", 3_000),
         ("customers", "ann", "new", 4_000),
@@ -127,7 +119,8 @@ async fn joins_with_tables_carry_on_in_a_backlog() {
         ("parcels", "kept moved deleted", "", 5_000),
     ] {
         for key in keys.split(' ') {
-            send(&cluster, topic, key, value, time).await;
+            let record = format!("{key}={value}");
+            cluster.write_at(topic, &record, time).await;
         }
     }
     let streams = start(&joins::topology(), &cluster.config("a")).await;

@@ -3,7 +3,7 @@
 use std::fs;
 
 use corelog_client::{OffsetQuery, Producer, ProducerRecord};
-use corelog_streams::{StreamsBuilder, Text, Timestamp};
+use corelog_streams::{StreamsBuilder, Text};
 use redb::{Database, ReadableTable, TableDefinition};
 
 use super::harness::{CHANGELOG, Cluster, TIMEOUT, counting, failure, start, until};
@@ -157,10 +157,7 @@ async fn a_table_is_restored_only_up_to_the_committed_offset() {
         .to("out", Text);
     let topology = builder.build().unwrap();
     let send = async |topic, value: i64, time| {
-        let record = ProducerRecord::to(topic)
-            .key("k")
-            .timestamp(Timestamp::new(time));
-        cluster.send(record.value(&value.to_string())).await;
+        cluster.write_at(topic, &format!("k={value}"), time).await;
     };
     send("prices", 0, 0).await;
     let mut expected = Vec::new();

@@ -2,20 +2,18 @@
 
 use std::time::Duration;
 
-use corelog_client::{Offset, OffsetQuery, ProducerRecord};
-use corelog_streams::{JoinWindows, StreamsBuilder, Text, TimeWindows, Timestamp};
+use corelog_client::{Offset, OffsetQuery};
+use corelog_streams::{JoinWindows, StreamsBuilder, Text, TimeWindows};
 
 use super::harness::{
-    CHANGELOG, Cluster, TIMEOUT, assert_mentions, counting, failure, first_partition, start, until,
+    CHANGELOG, Cluster, TIMEOUT, assert_mentions, counting, failure, start, until,
 };
 
 const MINUTE: Duration = Duration::from_secs(60);
 
 async fn send(cluster: &Cluster, topic: &str, minute: i64) {
-    let record = ProducerRecord::to(topic)
-        .key("k")
-        .timestamp(Timestamp::new(minute * 60_000));
-    cluster.send(record.value(&minute.to_string())).await;
+    let record = format!("k={minute}");
+    cluster.write_at(topic, &record, minute * 60_000).await;
 }
 
 /// An application is stopped over a weekend, and returns without its files. If the changelogs had
@@ -107,12 +105,7 @@ async fn only_what_was_deleted_from_an_external_source_is_skipped() {
 async fn a_position_beyond_the_end_of_a_source_is_not_reset() {
     let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
     cluster.write("in", ["k="]).await;
-    let offsets = [(first_partition("in"), Offset::new(5).into())];
-    cluster
-        .admin
-        .alter_group_offsets("app", &offsets.into())
-        .await
-        .unwrap();
+    cluster.set_offset("in", Offset::new(5)).await;
     let message = failure(&counting("counts"), &cluster.config("a")).await;
     assert_mentions(&message, &["in-0 was read up to offset 5", "only up to 1"]);
 }
@@ -171,13 +164,8 @@ async fn final_results_stand_after_offsets_are_reset() {
         );
         streams.close(TIMEOUT).await.unwrap_err();
         cluster.remove_members().await;
-        let offsets = [("in", end), ("other", Offset::ZERO)]
-            .map(|(topic, at)| (first_partition(topic), at.into()));
-        cluster
-            .admin
-            .alter_group_offsets("app", &offsets.into())
-            .await
-            .unwrap();
+        cluster.set_offset("in", end).await;
+        cluster.set_offset("other", Offset::ZERO).await;
         send(&cluster, "in", 0).await;
     }
 }

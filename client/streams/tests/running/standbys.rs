@@ -19,14 +19,7 @@ use super::warnings::Warnings;
 
 /// No file can stand in for its standby.
 fn counting_in_memory() -> Topology {
-    let builder = StreamsBuilder::new();
-    builder
-        .stream::<String, String>("in", Text)
-        .group_by_key()
-        .count(Store::named("counts").in_memory())
-        .emit_every_update()
-        .to("out", Text);
-    builder.build().unwrap()
+    counting(Store::named("counts").in_memory())
 }
 
 /// An input in which every round adds a record to each partition, always with the same key.

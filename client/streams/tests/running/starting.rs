@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use corelog_client::MorePartitions;
 use corelog_streams::{Json, StreamsBuilder, Text, TimeWindows};
 
 use super::harness::{
-    CHANGELOG, Cluster, TIMEOUT, assert_mentions, counting, failure, start, until_running,
+    CHANGELOG, Cluster, RESET, TIMEOUT, assert_mentions, counting, error_of, failure, start,
+    until_running,
 };
 use super::warnings::Warnings;
 
@@ -53,7 +53,6 @@ async fn missing_topics_and_unequal_partitions_are_named() {
 
 #[tokio::test]
 async fn state_that_no_longer_fits_is_refused_until_a_reset() {
-    const RESET: &str = "corelog streams reset app";
     let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
     let (topology, config, admin) = (counting("counts"), cluster.config("a"), &cluster.admin);
     let run = async |count| {
@@ -84,11 +83,7 @@ async fn state_that_no_longer_fits_is_refused_until_a_reset() {
         &["in-0 has no committed offset", RESET],
     );
 
-    let more = MorePartitions {
-        name: "in".to_owned(),
-        count: 2,
-    };
-    admin.create_partitions(&[more]).await.unwrap();
+    cluster.grow("in", 2).await;
     assert_mentions(
         &failure(&topology, &config).await,
         &[CHANGELOG, "now need 2", RESET],
@@ -120,18 +115,9 @@ async fn a_source_that_grows_ends_the_instance() {
     let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
     let streams = start(&counting("counts"), &cluster.config("a")).await;
     until_running(&streams, 1).await;
-    let more = MorePartitions {
-        name: "in".to_owned(),
-        count: 2,
-    };
-    cluster.admin.create_partitions(&[more]).await.unwrap();
-    let ended = tokio::time::timeout(TIMEOUT, streams.ended())
-        .await
-        .unwrap();
-    assert_mentions(
-        &ended.unwrap_err().to_string(),
-        &["in was recreated or got more partitions"],
-    );
+    cluster.grow("in", 2).await;
+    let message = error_of(streams.ended()).await;
+    assert_mentions(&message, &["in was recreated or got more partitions"]);
 }
 
 #[tokio::test]
@@ -170,9 +156,7 @@ async fn topics_that_are_deleted_under_an_instance_end_it_and_are_named() {
         let streams = start(&counting("counts"), &config).await;
         until_running(&streams, 1).await;
         cluster.admin.delete_topics(&[topic]).await.unwrap();
-        let ended = tokio::time::timeout(TIMEOUT, streams.ended())
-            .await
-            .unwrap();
-        assert_mentions(&ended.unwrap_err().to_string(), &["were deleted", topic]);
+        let message = error_of(streams.ended()).await;
+        assert_mentions(&message, &["were deleted", topic]);
     }
 }

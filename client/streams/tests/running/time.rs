@@ -211,18 +211,14 @@ async fn a_record_and_a_row_that_meet_out_of_order_are_reported() {
     let input = builder.stream::<String, String>("in", Text);
     let joined = input.join_table(&table, |_, _, row| row.clone());
     joined.named("racing").to("out", Text);
-    let send_row = async |time| {
-        let row = ProducerRecord::to("rows").key("k").value("row");
-        cluster.send(row.timestamp(Timestamp::new(time))).await;
-    };
-    send_row(120_000).await;
+    cluster.write_at("rows", "k=row", 120_000).await;
     send(&cluster, 0, "k", "record", 3).await;
     send(&cluster, 0, "k", "record", 1).await;
     let streams = start(&builder.build().unwrap(), &cluster.config("a")).await;
     warnings
         .until_one_mentions(&["racing", "time 60000", "as of 120000", "Store::retention"])
         .await;
-    send_row(150_000).await;
+    cluster.write_at("rows", "k=row", 150_000).await;
     warnings
         .until_one_mentions(&["raced", "time 150000", "up to 180000", "max.task.idle.ms"])
         .await;
