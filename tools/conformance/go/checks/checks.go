@@ -66,6 +66,7 @@ var (
 	// The checks themselves can be tried on Apache Kafka.
 	againstCorelog = os.Getenv("BROKER") != ""
 	codecs         = []string{"none", "gzip", "snappy", "lz4", "zstd"}
+	uncompressed   = Sending{Codec: "none", Acks: -1}
 )
 
 // RunShared runs the checks that every client does.
@@ -73,44 +74,41 @@ func RunShared(with Client) {
 	client = with
 	all := []check{{"metadata", metadata}}
 	for _, codec := range codecs {
-		all = append(all, check{"round-trip-with-" + codec, func() (string, error) {
-			return "", roundTrip(Sending{Codec: codec, Acks: -1})
-		}})
+		all = append(all, withoutDetail("round-trip-with-"+codec, func() { roundTrip(Sending{Codec: codec, Acks: -1}) }))
 	}
 	for _, acks := range []int{0, 1, -1} {
 		name := strings.Replace(fmt.Sprintf("produce-and-consume-with-acks-%d", acks), "--1", "-all", 1)
-		all = append(all, check{name, func() (string, error) { return "", acknowledgements(acks) }})
+		all = append(all, withoutDetail(name, func() { acknowledgements(acks) }))
 	}
 	all = append(all,
-		check{"idempotent-producer", func() (string, error) {
-			return "", roundTrip(Sending{Codec: "none", Acks: -1, Idempotent: true})
-		}},
-		check{"offsets-for-times-and-ends", offsets},
-		check{"two-share-and-one-leaves", TwoShareAndOneLeaves},
-		check{"group-goes-on-where-it-was", goesOn},
-		check{"admin-topics", topics},
-		check{"admin-configs", configs},
-		check{"admin-delete-records", deleteRecords},
+		withoutDetail("idempotent-producer", func() { roundTrip(Sending{Codec: "none", Acks: -1, Idempotent: true}) }),
+		withoutDetail("offsets-for-times-and-ends", offsets),
+		withoutDetail("two-share-and-one-leaves", TwoShareAndOneLeaves),
+		withoutDetail("group-goes-on-where-it-was", goesOn),
+		withoutDetail("admin-topics", topics),
+		withoutDetail("admin-configs", configs),
+		withoutDetail("admin-delete-records", deleteRecords),
 	)
 	together(append(all, transactionChecks()...))
 }
 
 // NewTopic makes a topic of its own for a check.
-func NewTopic(what string, partitions int) (string, error) {
+func NewTopic(what string, partitions int) string {
 	return newTopicWith(nil, what, partitions)
 }
 
-func newTopicWith(configs map[string]string, what string, partitions int) (string, error) {
+func newTopicWith(configs map[string]string, what string, partitions int) string {
 	topic := Unique(what)
-	if err := client.CreateTopic(topic, partitions, configs); err != nil || againstCorelog {
-		return topic, err
+	Succeed(client.CreateTopic(topic, partitions, configs))
+	if !againstCorelog {
+		// Apache Kafka's controller answers before its brokers know of the topic.
+		Eventually("the topic is known", func() bool { return partitionsOf(topic) == partitions })
 	}
-	// Apache Kafka's controller answers before its brokers know of the topic.
-	return topic, Eventually("the topic is known", func() (bool, error) {
-		all, err := client.Topics()
-		return all[topic] == partitions, err
-	})
+	return topic
 }
+
+// It is 0 for a topic that the client does not list.
+func partitionsOf(topic string) int { return Must(client.Topics())[topic] }
 
 // Samples are records that compress, with everything in them that a record can have.
 func Samples(count int) []Record {
@@ -156,77 +154,38 @@ func texts(records []Record) []string {
 	return all
 }
 
-func metadata() (string, error) {
-	topic, err := NewTopic("metadata", 3)
-	if err != nil {
-		return "", err
-	}
-	found, err := client.Nodes()
-	if err != nil {
-		return "", err
-	}
-	if err := equal("nodes", found, nodes); err != nil {
-		return "", err
-	}
-	all, err := client.Topics()
-	if err != nil {
-		return "", err
-	}
-	return fmt.Sprintf("%d node(s)", found), equal("partitions", all[topic], 3)
+func metadata() string {
+	topic := NewTopic("metadata", 3)
+	equal("nodes", Must(client.Nodes()), nodes)
+	equal("partitions", partitionsOf(topic), 3)
+	return fmt.Sprintf("%d node(s)", nodes)
 }
 
-func roundTrip(how Sending) error {
-	topic, err := NewTopic("round-trip", 1)
-	if err != nil {
-		return err
-	}
+func roundTrip(how Sending) {
+	topic := NewTopic("round-trip", 1)
 	sent := Samples(300)
-	if err := client.Produce(topic, 0, sent, how); err != nil {
-		return err
-	}
-	found, err := client.Read(topic, 0, 0, len(sent))
-	if err != nil {
-		return err
-	}
-	return equal("records", texts(found), texts(sent))
+	Succeed(client.Produce(topic, 0, sent, how))
+	found := Must(client.Read(topic, 0, 0, len(sent)))
+	equal("records", texts(found), texts(sent))
 }
 
-func acknowledgements(acks int) error {
-	topic, err := NewTopic("acks", 1)
-	if err != nil {
-		return err
-	}
-	if err := client.Produce(topic, 0, Samples(100), Sending{Codec: "none", Acks: acks}); err != nil {
-		return err
-	}
-	found, err := client.Read(topic, 0, 0, 100)
-	if err != nil {
-		return err
-	}
-	return equal("records", len(found), 100)
+func acknowledgements(acks int) {
+	topic := NewTopic("acks", 1)
+	Succeed(client.Produce(topic, 0, Samples(100), Sending{Codec: "none", Acks: acks}))
+	found := Must(client.Read(topic, 0, 0, 100))
+	equal("records", len(found), 100)
 }
 
-func offsets() (string, error) {
-	topic, err := NewTopic("times", 1)
-	if err != nil {
-		return "", err
-	}
+func offsets() {
+	topic := NewTopic("times", 1)
 	sent := Samples(100)
-	if err := client.Produce(topic, 0, sent, Sending{Codec: "none", Acks: -1}); err != nil {
-		return "", err
-	}
+	Succeed(client.Produce(topic, 0, sent, uncompressed))
 	for _, one := range []struct{ at, expected int64 }{
 		{Earliest, 0}, {Latest, 100}, {sent[0].Time, 0}, {sent[42].Time, 42}, {sent[99].Time, 99},
 	} {
-		found, err := client.OffsetAt(topic, 0, one.at)
-		if err != nil {
-			return "", err
-		}
-		if err := equal(fmt.Sprintf("offset at %d", one.at), found, one.expected); err != nil {
-			return "", err
-		}
+		found := Must(client.OffsetAt(topic, 0, one.at))
+		equal(fmt.Sprintf("offset at %d", one.at), found, one.expected)
 	}
-	return "", nil
 }
 
 // What a member has read, which it tells from a goroutine of its own.
@@ -249,7 +208,7 @@ func (reading *reading) all() []string {
 
 const partitions = 4
 
-func sendToAll(topic, what string) ([]string, error) {
+func sendToAll(topic, what string) []string {
 	var values []string
 	for partition := range partitions {
 		records := make([]Record, 10)
@@ -258,175 +217,81 @@ func sendToAll(topic, what string) ([]string, error) {
 			records[i] = Record{Value: []byte(value), Time: time.Now().UnixMilli()}
 			values = append(values, value)
 		}
-		if err := client.Produce(topic, partition, records, Sending{Codec: "none", Acks: -1}); err != nil {
-			return nil, err
-		}
+		Succeed(client.Produce(topic, partition, records, uncompressed))
 	}
-	return values, nil
+	return values
 }
+
+func sorted(values []string) []string { return slices.Sorted(slices.Values(values)) }
 
 // TwoShareAndOneLeaves: two members share the partitions, one leaves, the other takes all; nothing is lost or read twice.
-func TwoShareAndOneLeaves() (string, error) {
-	_, err := twoShareAndOneLeaves(client.Join)
-	return "", err
-}
+func TwoShareAndOneLeaves() { twoShareAndOneLeaves(client.Join) }
 
 // Gives the values that were sent, sorted.
-func twoShareAndOneLeaves(join func(group, topic string, read func(string)) (func() error, error)) ([]string, error) {
-	topic, err := NewTopic("shared", partitions)
-	if err != nil {
-		return nil, err
-	}
+func twoShareAndOneLeaves(join func(group, topic string, read func(string)) (func() error, error)) []string {
+	topic := NewTopic("shared", partitions)
 	group := Unique("shared")
 	var first, second reading
-	leaveFirst, err := join(group, topic, first.add)
-	if err != nil {
-		return nil, err
-	}
-	leaveSecond, err := join(group, topic, second.add)
-	if err != nil {
-		return nil, err
-	}
+	leaveFirst := Must(join(group, topic, first.add))
+	leaveSecond := Must(join(group, topic, second.add))
 	var sent []string
-	sendAndAwait := func(what string) error {
-		values, err := sendToAll(topic, what)
-		if err != nil {
-			return err
-		}
-		sent = append(sent, values...)
-		return Eventually("all is read", func() (bool, error) {
-			return len(first.all())+len(second.all()) >= len(sent), nil
-		})
+	sendAndAwait := func(what string) {
+		sent = append(sent, sendToAll(topic, what)...)
+		Eventually("all is read", func() bool { return len(first.all())+len(second.all()) >= len(sent) })
 	}
 	// Clients do not tell who has which partitions; that both read does.
 	for round := 0; len(first.all()) == 0 || len(second.all()) == 0; round++ {
-		if err := sendAndAwait(fmt.Sprint("shared ", round)); err != nil {
-			return nil, err
-		}
+		sendAndAwait(fmt.Sprint("shared ", round))
 	}
-	if err := leaveSecond(); err != nil {
-		return nil, err
-	}
-	if err := sendAndAwait("alone"); err != nil {
-		return nil, err
-	}
-	if err := leaveFirst(); err != nil {
-		return nil, err
-	}
-	read := append(first.all(), second.all()...)
-	slices.Sort(read)
+	Succeed(leaveSecond())
+	sendAndAwait("alone")
+	Succeed(leaveFirst())
 	slices.Sort(sent)
-	return sent, equal("records", read, sent)
+	equal("records", sorted(append(first.all(), second.all()...)), sent)
+	return sent
 }
 
-func goesOn() (string, error) {
-	topic, err := NewTopic("goes-on", partitions)
-	if err != nil {
-		return "", err
-	}
+func goesOn() {
+	topic := NewTopic("goes-on", partitions)
 	group := Unique("goes-on")
 	for _, what := range []string{"first", "second"} {
-		sent, err := sendToAll(topic, what)
-		if err != nil {
-			return "", err
-		}
+		sent := sendToAll(topic, what)
 		var member reading
-		leave, err := client.Join(group, topic, member.add)
-		if err != nil {
-			return "", err
-		}
-		if err := Eventually("all is read", func() (bool, error) { return len(member.all()) >= len(sent), nil }); err != nil {
-			return "", err
-		}
-		if err := leave(); err != nil {
-			return "", err
-		}
-		read := member.all()
-		slices.Sort(read)
-		if err := equal("records of the "+what+" member", read, sent); err != nil {
-			return "", err
-		}
+		leave := Must(client.Join(group, topic, member.add))
+		Eventually("all is read", func() bool { return len(member.all()) >= len(sent) })
+		Succeed(leave())
+		equal("records of the "+what+" member", sorted(member.all()), sent)
 	}
-	committed, err := client.Committed(group, topic, 3)
-	if err != nil {
-		return "", err
-	}
-	if err := equal("committed offset", committed, 20); err != nil {
-		return "", err
-	}
-	groups, err := client.Groups()
-	if err != nil {
-		return "", err
-	}
-	if !slices.Contains(groups, group) {
-		return "", fmt.Errorf("%s is not among %d groups", group, len(groups))
-	}
-	return "", client.DeleteGroup(group)
+	equal("committed offset", Must(client.Committed(group, topic, 3)), 20)
+	groups := Must(client.Groups())
+	Require(slices.Contains(groups, group), "%s is not among %d groups", group, len(groups))
+	Succeed(client.DeleteGroup(group))
 }
 
-func topics() (string, error) {
-	topic, err := NewTopic("admin", 2)
-	if err != nil {
-		return "", err
-	}
-	if err := client.CreateTopic(topic, 2, nil); err == nil {
-		return "", fmt.Errorf("%s was made twice", topic)
-	}
-	if err := client.AddPartitions(topic, 5); err != nil {
-		return "", err
-	}
+func topics() {
+	topic := NewTopic("admin", 2)
+	Require(client.CreateTopic(topic, 2, nil) != nil, "%s was made twice", topic)
+	Succeed(client.AddPartitions(topic, 5))
 	// Some clients keep what they know of topics for a while.
-	if err := Eventually("the topic has 5 partitions", func() (bool, error) {
-		all, err := client.Topics()
-		return all[topic] == 5, err
-	}); err != nil {
-		return "", err
-	}
-	if err := client.DeleteTopic(topic); err != nil {
-		return "", err
-	}
-	return "", Eventually("the topic is gone", func() (bool, error) {
-		all, err := client.Topics()
-		return all[topic] == 0, err
-	})
+	Eventually("the topic has 5 partitions", func() bool { return partitionsOf(topic) == 5 })
+	Succeed(client.DeleteTopic(topic))
+	Eventually("the topic is gone", func() bool { return partitionsOf(topic) == 0 })
 }
 
-func configs() (string, error) {
-	topic, err := newTopicWith(map[string]string{"retention.ms": "7200000"}, "configs", 1)
-	if err != nil {
-		return "", err
-	}
+func configs() {
+	topic := newTopicWith(map[string]string{"retention.ms": "7200000"}, "configs", 1)
 	for _, expected := range []string{"7200000", "3600000"} {
-		if err := client.AlterTopicConfig(topic, "retention.ms", expected); err != nil {
-			return "", err
-		}
-		if err := Eventually("retention.ms is "+expected, func() (bool, error) {
-			found, err := client.TopicConfig(topic, "retention.ms")
-			return found == expected, err
-		}); err != nil {
-			return "", err
-		}
+		Succeed(client.AlterTopicConfig(topic, "retention.ms", expected))
+		Eventually("retention.ms is "+expected, func() bool {
+			return Must(client.TopicConfig(topic, "retention.ms")) == expected
+		})
 	}
-	if err := client.AlterTopicConfig(topic, "retention.ms", "long"); err == nil {
-		return "", fmt.Errorf("retention.ms=long was taken")
-	}
-	return "", nil
+	Require(client.AlterTopicConfig(topic, "retention.ms", "long") != nil, "retention.ms=long was taken")
 }
 
-func deleteRecords() (string, error) {
-	topic, err := NewTopic("delete", 1)
-	if err != nil {
-		return "", err
-	}
-	if err := client.Produce(topic, 0, Samples(50), Sending{Codec: "none", Acks: -1}); err != nil {
-		return "", err
-	}
-	if err := client.DeleteRecords(topic, 0, 30); err != nil {
-		return "", err
-	}
-	first, err := client.OffsetAt(topic, 0, Earliest)
-	if err != nil {
-		return "", err
-	}
-	return "", equal("first offset", first, 30)
+func deleteRecords() {
+	topic := NewTopic("delete", 1)
+	Succeed(client.Produce(topic, 0, Samples(50), uncompressed))
+	Succeed(client.DeleteRecords(topic, 0, 30))
+	equal("first offset", Must(client.OffsetAt(topic, 0, Earliest)), 30)
 }

@@ -1,7 +1,8 @@
 // Package checks has what the checks of all Go clients share: the checks themselves, names, limits of time, and one
 // line of outcome for each check.
 //
-// A client's program implements Client and calls Run.
+// A client's program implements Client and calls RunShared. A check fails by a panic in its own goroutine, which
+// Must, Succeed, Require and Eventually raise.
 package checks
 
 import (
@@ -9,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -73,12 +75,20 @@ var failed bool
 
 type check struct {
 	name string
-	body func() (string, error)
+	// It returns a detail to print beside the outcome.
+	body func() string
+}
+
+func withoutDetail(name string, body func()) check {
+	return check{name, func() string {
+		body()
+		return ""
+	}}
 }
 
 // Check runs one check.
-func Check(name string, body func() (string, error)) {
-	together([]check{{name, body}})
+func Check(name string, body func()) {
+	together([]check{withoutDetail(name, body)})
 }
 
 // Runs checks at the same time, because they wait more than they compute, and tells their outcomes in their order.
@@ -95,16 +105,19 @@ func together(all []check) {
 }
 
 // Runs a check in a goroutine of its own, so that one that hangs is left behind.
-func attempt(body func() (string, error)) outcome {
+func attempt(body func() string) outcome {
 	done := make(chan outcome, 1)
 	go func() {
 		defer func() {
-			if panicked := recover(); panicked != nil {
+			switch panicked := recover().(type) {
+			case nil:
+			case failure:
+				done <- outcome{err: panicked.error}
+			default:
 				done <- outcome{err: fmt.Errorf("panic: %v", panicked)}
 			}
 		}()
-		detail, err := body()
-		done <- outcome{detail, err}
+		done <- outcome{detail: body()}
 	}()
 	select {
 	case ended := <-done:
@@ -151,25 +164,53 @@ func Unique(what string) string {
 	return Name + "-" + what + "-" + strings.ToLower(rand.Text()[:8])
 }
 
-// Waits until the condition holds.
-func Eventually(what string, condition func() (bool, error)) error {
-	deadline := time.Now().Add(waitLimit)
-	for {
-		holds, err := condition()
-		if holds || err != nil {
-			return err
+// What a failed check panics with.
+type failure struct{ error }
+
+// Succeed ends the check at an error, and adds the lines of the checks that have led there.
+func Succeed(err error) {
+	if err == nil {
+		return
+	}
+	for depth := 1; ; depth++ {
+		_, file, line, found := runtime.Caller(depth)
+		if !found {
+			panic(failure{err})
 		}
-		if time.Now().After(deadline) {
-			return fmt.Errorf("not within %v: %s", waitLimit, what)
+		if name := path.Base(file); name != "run.go" && path.Ext(name) == ".go" {
+			err = fmt.Errorf("%w, %s:%d", err, name, line)
 		}
-		time.Sleep(20 * time.Millisecond)
 	}
 }
 
-func equal[T any](what string, found, expected T) error {
-	one, other := fmt.Sprintf("%#v", found), fmt.Sprintf("%#v", expected)
-	if one == other {
-		return nil
+// Must returns the result of a call that has to succeed.
+func Must[T any](result T, err error) T {
+	Succeed(err)
+	return result
+}
+
+// Require ends the check with the message unless the condition holds.
+func Require(condition bool, format string, arguments ...any) {
+	if !condition {
+		Succeed(fmt.Errorf(format, arguments...))
 	}
-	return fmt.Errorf("%s: found %.300s, expected %.300s", what, one, other)
+}
+
+// Eventually waits until the condition holds.
+func Eventually(what string, condition func() bool) {
+	Require(holdsInTime(condition), "not within %v: %s", waitLimit, what)
+}
+
+func holdsInTime(condition func() bool) bool {
+	for deadline := time.Now().Add(waitLimit); !condition(); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			return false
+		}
+	}
+	return true
+}
+
+func equal[T any](what string, found, expected T) {
+	one, other := fmt.Sprintf("%#v", found), fmt.Sprintf("%#v", expected)
+	Require(one == other, "%s: found %.300s, expected %.300s", what, one, other)
 }

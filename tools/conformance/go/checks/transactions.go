@@ -1,8 +1,6 @@
 package checks
 
 import (
-	"errors"
-	"fmt"
 	"slices"
 	"time"
 )
@@ -50,199 +48,150 @@ func RunTransactions(with Client) {
 	together(transactionChecks())
 }
 
+// The client, once it is known to have transactions.
+var transacting Transacting
+
 func transactionChecks() []check {
-	transacting, ok := client.(Transacting)
-	if !ok {
-		return []check{{"transactions", func() (string, error) { return "", ErrCannot }}}
-	}
-	of := func(name string, tell func(*story)) check {
-		return check{"transactions-" + name, func() (string, error) {
-			it := &story{Transacting: transacting}
-			defer it.end()
-			tell(it)
-			return "", it.err
-		}}
+	var ok bool
+	if transacting, ok = client.(Transacting); !ok {
+		return []check{withoutDetail("transactions", func() { Succeed(ErrCannot) })}
 	}
 	return []check{
-		of("commit-and-abort", commitAndAbort),
-		of("fenced", fenced),
-		of("time-out", timeOut),
-		of("time-out-above-the-maximum", timeOutAboveTheMaximum),
-		of("offsets-across-rebalances", offsetsAcrossRebalances),
+		withoutDetail("transactions-commit-and-abort", commitAndAbort),
+		withoutDetail("transactions-fenced", fenced),
+		withoutDetail("transactions-time-out", timeOut),
+		withoutDetail("transactions-time-out-above-the-maximum", timeOutAboveTheMaximum),
+		withoutDetail("transactions-offsets-across-rebalances", offsetsAcrossRebalances),
 	}
 }
 
-// A story is the steps of one check. It keeps the first error, and takes no step after it.
-type story struct {
-	Transacting
-	err      error
-	atTheEnd []func()
-}
-
-func (it *story) step(what string, do func() error) {
-	if it.err == nil {
-		if err := do(); err != nil {
-			it.err = fmt.Errorf("%s: %w", what, err)
-		}
-	}
-}
-
-func (it *story) end() {
-	for _, do := range it.atTheEnd {
-		do()
-	}
-}
-
-func (it *story) topic(what string, partitions int) (topic string) {
-	it.step("a new topic", func() (err error) {
-		topic, err = NewTopic(what, partitions)
-		return err
-	})
-	return topic
-}
-
-func (it *story) producer(id string, timeout time.Duration) (producer Producer) {
-	it.step("a new producer", func() (err error) {
-		if producer, err = it.Transactional(id, timeout); err == nil {
-			it.atTheEnd = append(it.atTheEnd, producer.Close)
-		}
-		return err
-	})
-	return producer
-}
-
-func (it *story) beginWith(producer Producer, topic, value string, partitions int) {
-	it.step("begin", func() error { return producer.Begin() })
+func beginWith(producer Producer, topic, value string, partitions int) {
+	Succeed(producer.Begin())
 	for partition := range partitions {
-		it.step("send "+value, func() error { return producer.Send(topic, partition, value) })
+		Succeed(producer.Send(topic, partition, value))
 	}
 }
 
-func (it *story) commit(producer Producer) {
-	it.step("commit", func() error { return producer.End(true) })
-}
+func commit(producer Producer) { Succeed(producer.End(true)) }
 
-func (it *story) abort(producer Producer) {
-	it.step("abort", func() error { return producer.End(false) })
-}
+func abort(producer Producer) { Succeed(producer.End(false)) }
 
-func (it *story) sendPlain(topic string, partition int, value string) {
+func sendPlain(topic string, partition int, value string) {
 	records := []Record{{Value: []byte(value), Time: time.Now().UnixMilli()}}
-	it.step("send "+value, func() error {
-		return client.Produce(topic, partition, records, Sending{Codec: "none", Acks: -1})
-	})
+	Succeed(client.Produce(topic, partition, records, uncompressed))
 }
 
-func (it *story) follow(topic string, partition int, committed bool) *reading {
-	read := &reading{}
-	it.step("a new reader", func() error {
-		stop, err := it.Follow(topic, partition, committed, read.add)
-		if err == nil {
-			it.atTheEnd = append(it.atTheEnd, stop)
-		}
-		return err
-	})
-	return read
+// Reads one partition until it is stopped.
+type reader struct {
+	reading
+	stop func()
 }
 
-func (it *story) hasRead(read *reading, values ...string) {
-	it.step("read", func() error {
-		late := Eventually("all is read", func() (bool, error) { return len(read.all()) >= len(values), nil })
-		return errors.Join(late, equal("values", read.all(), values))
-	})
+func follow(topic string, partition int, committed bool) *reader {
+	it := &reader{}
+	it.stop = Must(transacting.Follow(topic, partition, committed, it.add))
+	return it
 }
 
-func (it *story) refused(do func() error, codes ...int) {
-	it.step("a refusal", func() error {
-		if err := do(); !slices.Contains(codes, it.Code(err)) {
-			return fmt.Errorf("found %v, expected one of the codes %v", err, codes)
-		}
-		return nil
-	})
+func (it *reader) hasRead(values ...string) {
+	inTime := holdsInTime(func() bool { return len(it.all()) >= len(values) })
+	equal("values", it.all(), values)
+	Require(inTime, "not within %v: all is read", waitLimit)
+}
+
+// A new reader gets exactly these values.
+func reads(topic string, partition int, committed bool, values ...string) {
+	reader := follow(topic, partition, committed)
+	defer reader.stop()
+	reader.hasRead(values...)
+}
+
+func refused(err error, codes ...int) {
+	Require(slices.Contains(codes, transacting.Code(err)), "found %v, expected one of the codes %v", err, codes)
 }
 
 // Committed readers skip what was aborted, and wait before what is open; the others get all at once.
-func commitAndAbort(it *story) {
-	topic, producer := it.topic("transactions", 2), it.producer(Unique("transactional"), time.Minute)
-	it.beginWith(producer, topic, "kept", 2)
-	it.commit(producer)
-	it.beginWith(producer, topic, "dropped", 2)
-	it.abort(producer)
-	it.beginWith(producer, topic, "kept too", 2)
-	it.commit(producer)
-	it.beginWith(producer, topic, "open", 2)
-	var readers [2]*reading
+func commitAndAbort() {
+	topic := NewTopic("transactions", 2)
+	producer := Must(transacting.Transactional(Unique("transactional"), time.Minute))
+	defer producer.Close()
+	beginWith(producer, topic, "kept", 2)
+	commit(producer)
+	beginWith(producer, topic, "dropped", 2)
+	abort(producer)
+	beginWith(producer, topic, "kept too", 2)
+	commit(producer)
+	beginWith(producer, topic, "open", 2)
+	var readers [2]*reader
 	for partition := range readers {
-		it.sendPlain(topic, partition, "behind")
-		it.hasRead(it.follow(topic, partition, false), "kept", "dropped", "kept too", "open", "behind")
-		readers[partition] = it.follow(topic, partition, true)
-		it.hasRead(readers[partition], "kept", "kept too")
+		sendPlain(topic, partition, "behind")
+		reads(topic, partition, false, "kept", "dropped", "kept too", "open", "behind")
+		readers[partition] = follow(topic, partition, true)
+		defer readers[partition].stop()
+		readers[partition].hasRead("kept", "kept too")
 	}
-	it.abort(producer)
-	it.beginWith(producer, topic, "last", 2)
-	it.commit(producer)
+	abort(producer)
+	beginWith(producer, topic, "last", 2)
+	commit(producer)
 	for _, reader := range readers {
-		it.hasRead(reader, "kept", "kept too", "behind", "last")
+		reader.hasRead("kept", "kept too", "behind", "last")
 	}
 }
 
 // A second producer of an id aborts what the first left open, which can then neither commit nor write.
-func fenced(it *story) {
+func fenced() {
 	for _, goesOn := range []func(Producer, string) error{
 		func(zombie Producer, _ string) error { return zombie.End(true) },
 		func(zombie Producer, topic string) error { return zombie.Send(topic, 0, "too late") },
 	} {
-		topic, id := it.topic("fenced", 1), Unique("transactional")
-		zombie := it.producer(id, time.Minute)
-		it.beginWith(zombie, topic, "of the zombie", 1)
-		successor := it.producer(id, time.Minute)
-		it.beginWith(successor, topic, "of the successor", 1)
-		it.refused(func() error { return goesOn(zombie, topic) }, producerFenced, invalidProducerEpoch)
-		it.commit(successor)
-		it.sendPlain(topic, 0, "last")
-		it.hasRead(it.follow(topic, 0, true), "of the successor", "last")
-		it.hasRead(it.follow(topic, 0, false), "of the zombie", "of the successor", "last")
+		topic, id := NewTopic("fenced", 1), Unique("transactional")
+		zombie := Must(transacting.Transactional(id, time.Minute))
+		defer zombie.Close()
+		beginWith(zombie, topic, "of the zombie", 1)
+		successor := Must(transacting.Transactional(id, time.Minute))
+		defer successor.Close()
+		beginWith(successor, topic, "of the successor", 1)
+		refused(goesOn(zombie, topic), producerFenced, invalidProducerEpoch)
+		commit(successor)
+		sendPlain(topic, 0, "last")
+		reads(topic, 0, true, "of the successor", "last")
+		reads(topic, 0, false, "of the zombie", "of the successor", "last")
 	}
 }
 
 // The broker aborts a transaction whose producer is silent: readers go on, and the commit is refused.
-func timeOut(it *story) {
-	topic, id := it.topic("time-out", 1), Unique("transactional")
-	slow := it.producer(id, shortTimeout)
-	it.beginWith(slow, topic, "too slow", 1)
-	it.sendPlain(topic, 0, "behind")
-	reader := it.follow(topic, 0, true)
-	it.hasRead(reader, "behind")
-	it.refused(func() error { return slow.End(true) },
-		producerFenced, invalidProducerEpoch, invalidTransactionState, transactionAbortable)
-	again := it.producer(id, time.Minute)
-	it.beginWith(again, topic, "in time", 1)
-	it.commit(again)
-	it.hasRead(reader, "behind", "in time")
+func timeOut() {
+	topic, id := NewTopic("time-out", 1), Unique("transactional")
+	slow := Must(transacting.Transactional(id, shortTimeout))
+	defer slow.Close()
+	beginWith(slow, topic, "too slow", 1)
+	sendPlain(topic, 0, "behind")
+	reader := follow(topic, 0, true)
+	defer reader.stop()
+	reader.hasRead("behind")
+	refused(slow.End(true), producerFenced, invalidProducerEpoch, invalidTransactionState, transactionAbortable)
+	again := Must(transacting.Transactional(id, time.Minute))
+	defer again.Close()
+	beginWith(again, topic, "in time", 1)
+	commit(again)
+	reader.hasRead("behind", "in time")
 }
 
-func timeOutAboveTheMaximum(it *story) {
-	it.refused(func() error {
-		_, err := it.Transactional(Unique("transactional"), excessiveTimeout)
-		return err
-	}, invalidTransactionTimeout)
+func timeOutAboveTheMaximum() {
+	_, err := transacting.Transactional(Unique("transactional"), excessiveTimeout)
+	refused(err, invalidTransactionTimeout)
 }
 
 // Members copy a topic while they come and go; each record is copied once.
-func offsetsAcrossRebalances(it *story) {
-	to := it.topic("copy", 1)
-	var sent []string
-	it.step("copying", func() (err error) {
-		sent, err = twoShareAndOneLeaves(func(group, from string, read func(string)) (func() error, error) {
-			return it.Copy(group, from, to, read)
-		})
-		return err
+func offsetsAcrossRebalances() {
+	to := NewTopic("copy", 1)
+	sent := twoShareAndOneLeaves(func(group, from string, read func(string)) (func() error, error) {
+		return transacting.Copy(group, from, to, read)
 	})
 	const last = "~ last"
-	it.sendPlain(to, 0, last)
-	reader := it.follow(to, 0, true)
-	it.step("the copy", func() error {
-		late := Eventually("all is read", func() (bool, error) { return slices.Contains(reader.all(), last), nil })
-		return errors.Join(late, equal("values", slices.Sorted(slices.Values(reader.all())), append(sent, last)))
-	})
+	sendPlain(to, 0, last)
+	reader := follow(to, 0, true)
+	defer reader.stop()
+	Eventually("the copy is read", func() bool { return slices.Contains(reader.all(), last) })
+	equal("values", sorted(reader.all()), append(sent, last))
 }

@@ -28,15 +28,15 @@ func main() {
 	checks.Begin("github.com/twmb/franz-go")
 	client := &franz{admin: kadm.NewClient(connect())}
 	checks.RunShared(client)
-	checks.Check("two-share-and-one-leaves-with-the-new-protocol", func() (string, error) {
+	checks.Check("two-share-and-one-leaves-with-the-new-protocol", func() {
 		client.group = []kgo.Opt{kgo.ServerSideBalancer()}
-		return checks.TwoShareAndOneLeaves()
+		checks.TwoShareAndOneLeaves()
 	})
-	checks.Check("transactions-speak-protocol-2", func() (string, error) { return "", client.speaks(2) })
+	checks.Check("transactions-speak-protocol-2", func() { client.speaks(2) })
 	// What it may send to Kafka 3.9 is the first protocol of transactions.
 	client.versions, checks.Suffix = []kgo.Opt{kgo.MaxVersions(kversion.V3_9_0())}, "-as-3.9"
 	checks.RunTransactions(client)
-	checks.Check("transactions-speak-protocol-1", func() (string, error) { return "", client.speaks(1) })
+	checks.Check("transactions-speak-protocol-1", func() { client.speaks(1) })
 	checks.End()
 }
 

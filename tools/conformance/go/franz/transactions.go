@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -115,24 +114,18 @@ func (it *requests) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ t
 
 // In protocol 1 a producer adds partitions by a request of its own, and keeps its epoch. In protocol 2 (KIP-890) it
 // does not, and each end raises the epoch.
-func (it *franz) speaks(protocol int) error {
+func (it *franz) speaks(protocol int) {
 	const addPartitionsToTxn, transactions = int16(24), 3
-	topic, err := checks.NewTopic("protocol", 1)
-	if err != nil {
-		return err
-	}
+	topic := checks.NewTopic("protocol", 1)
 	var sent requests
 	one := producer{connect(it.transactional(checks.Unique("transactional"), kgo.WithHooks(&sent))...)}
 	defer one.Close()
 	for range transactions {
-		if err := errors.Join(one.Begin(), one.Send(topic, 0, "value"), one.End(true)); err != nil {
-			return err
-		}
+		checks.Succeed(errors.Join(one.Begin(), one.Send(topic, 0, "value"), one.End(true)))
 	}
 	_, epoch, err := one.ProducerID(ctx)
+	checks.Succeed(err)
 	_, added := sent.keys.Load(addPartitionsToTxn)
-	if err != nil || protocol == 1 && added && epoch == 0 || protocol == 2 && !added && epoch == transactions {
-		return err
-	}
-	return fmt.Errorf("not protocol %d: epoch %d, AddPartitionsToTxn sent: %t", protocol, epoch, added)
+	checks.Require(protocol == 1 && added && epoch == 0 || protocol == 2 && !added && epoch == transactions,
+		"not protocol %d: epoch %d, AddPartitionsToTxn sent: %t", protocol, epoch, added)
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -20,36 +19,25 @@ const (
 
 // Before 1.46.3, records that wait while an idempotent producer retries go out under sequence 0 (IBM/sarama #3354).
 // Their sends may fail, but what is acknowledged must be in the log.
-func throughLeaderChanges(cluster *checks.Cluster) (string, error) {
-	if err := cluster.Corelog("topic", "create", ordersTopic, "--partitions", "1", "--replication-factor", "3"); err != nil {
-		return "", err
-	}
+func throughLeaderChanges(cluster *checks.Cluster) string {
+	cluster.Corelog("topic", "create", ordersTopic, "--partitions", "1", "--replication-factor", "3")
 	config := sarama.NewConfig()
 	config.Producer.Idempotent = true
 	config.Producer.RequiredAcks = sarama.WaitForAll
 	config.Producer.Return.Successes = true
 	config.Producer.Retry.Max = 10
 	config.Net.MaxOpenRequests = 1
-	observer, err := sarama.NewClient(cluster.Addresses(), config)
-	if err != nil {
-		return "", err
-	}
+	observer := checks.Must(sarama.NewClient(cluster.Addresses(), config))
 	defer observer.Close()
 	var sent load
-	if err := sent.during(cluster.Addresses(), config, func() error {
+	sent.during(cluster.Addresses(), config, func() {
 		for range leaderChanges {
-			if err := errors.Join(sent.waitForProgress(), changeLeader(cluster, observer)); err != nil {
-				return err
-			}
+			sent.waitForProgress()
+			changeLeader(cluster, observer)
 		}
-		return sent.waitForProgress()
-	}); err != nil {
-		return "", err
-	}
-	stored, err := storedValues(observer)
-	if err != nil {
-		return "", err
-	}
+		sent.waitForProgress()
+	})
+	stored := storedValues(observer)
 	lost := 0
 	for value := range sent.values.Range {
 		if !stored[value.(string)] {
@@ -57,10 +45,8 @@ func throughLeaderChanges(cluster *checks.Cluster) (string, error) {
 		}
 	}
 	summary := fmt.Sprintf("%d records acknowledged, %d of them lost; %d sends failed", sent.acknowledged.Load(), lost, sent.failed.Load())
-	if lost > 0 {
-		return "", errors.New(summary)
-	}
-	return summary, nil
+	checks.Require(lost == 0, "%s", summary)
+	return summary
 }
 
 // What concurrent senders have sent.
@@ -71,11 +57,8 @@ type load struct {
 }
 
 // Sends through one producer until the events are over.
-func (it *load) during(addresses []string, config *sarama.Config, events func() error) error {
-	producer, err := sarama.NewSyncProducer(addresses, config)
-	if err != nil {
-		return err
-	}
+func (it *load) during(addresses []string, config *sarama.Config, events func()) {
+	producer := checks.Must(sarama.NewSyncProducer(addresses, config))
 	defer producer.Close()
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -88,7 +71,7 @@ func (it *load) during(addresses []string, config *sarama.Config, events func() 
 			}
 		})
 	}
-	return events()
+	events()
 }
 
 func (it *load) send(producer sarama.SyncProducer) {
@@ -104,45 +87,31 @@ func (it *load) send(producer sarama.SyncProducer) {
 }
 
 // Waits for more than five batches, each of which has at most one record of a sender.
-func (it *load) waitForProgress() error {
+func (it *load) waitForProgress() {
 	target := it.acknowledged.Load() + 6*senders
-	return checks.Eventually("records are acknowledged", func() (bool, error) { return it.acknowledged.Load() >= target, nil })
+	checks.Eventually("records are acknowledged", func() bool { return it.acknowledged.Load() >= target })
 }
 
-func changeLeader(cluster *checks.Cluster, observer sarama.Client) error {
-	leader, err := observer.Leader(ordersTopic, 0)
-	if err != nil {
-		return err
-	}
-	id := fmt.Sprint(leader.ID())
-	if err := cluster.Corelog("broker", "drain", id); err != nil {
-		return err
-	}
-	moved := checks.Eventually("another broker leads", func() (bool, error) {
+func changeLeader(cluster *checks.Cluster, observer sarama.Client) {
+	leader := checks.Must(observer.Leader(ordersTopic, 0)).ID()
+	cluster.Corelog("broker", "drain", fmt.Sprint(leader))
+	checks.Eventually("another broker leads", func() bool {
 		checks.Note(observer.RefreshMetadata(ordersTopic))
 		next, err := observer.Leader(ordersTopic, 0)
-		return err == nil && next.ID() != leader.ID(), nil
+		return err == nil && next.ID() != leader
 	})
-	return errors.Join(moved, cluster.Corelog("broker", "undrain", id))
+	cluster.Corelog("broker", "undrain", fmt.Sprint(leader))
 }
 
-func storedValues(observer sarama.Client) (map[string]bool, error) {
+func storedValues(observer sarama.Client) map[string]bool {
 	var end int64
-	if err := checks.Eventually("the new leader knows the end", func() (bool, error) {
+	checks.Eventually("the new leader knows the end", func() bool {
 		var err error
 		end, err = observer.GetOffset(ordersTopic, 0, sarama.OffsetNewest)
-		return err == nil, nil
-	}); err != nil {
-		return nil, err
-	}
-	consumer, err := sarama.NewConsumerFromClient(observer)
-	if err != nil {
-		return nil, err
-	}
-	partition, err := consumer.ConsumePartition(ordersTopic, 0, sarama.OffsetOldest)
-	if err != nil {
-		return nil, err
-	}
+		return err == nil
+	})
+	consumer := checks.Must(sarama.NewConsumerFromClient(observer))
+	partition := checks.Must(consumer.ConsumePartition(ordersTopic, 0, sarama.OffsetOldest))
 	stored := map[string]bool{}
 	for message := range partition.Messages() {
 		stored[string(message.Value)] = true
@@ -150,5 +119,6 @@ func storedValues(observer sarama.Client) (map[string]bool, error) {
 			break
 		}
 	}
-	return stored, partition.Close()
+	checks.Succeed(partition.Close())
+	return stored
 }

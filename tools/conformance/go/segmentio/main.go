@@ -192,10 +192,13 @@ func (it *client) Join(group, topic string, read func(string)) (func() error, er
 			read(string(message.Value))
 		}
 	}()
+	it.settle(group, +1)
 	return func() error {
 		stop()
-		return errors.Join(<-done, it.settle(group, -1))
-	}, it.settle(group, +1)
+		checks.Succeed(<-done)
+		it.settle(group, -1)
+		return nil
+	}, nil
 }
 
 // How many members each group is to have.
@@ -203,20 +206,16 @@ var members sync.Map
 
 // Waits until the group has got over a member's coming or going. This client does not commit what it has in its
 // hands before it joins again, so records that are sent during a rebalance may be read twice.
-func (it *client) settle(group string, change int) error {
+func (it *client) settle(group string, change int) {
 	before, _ := members.LoadOrStore(group, 0)
 	expected := before.(int) + change
 	members.Store(group, expected)
-	return checks.Eventually("the group is stable", func() (bool, error) {
-		if expected == 0 {
-			return true, nil
-		}
-		answer, err := it.DescribeGroups(ctx, &kafka.DescribeGroupsRequest{GroupIDs: []string{group}})
-		if err != nil {
-			return false, err
-		}
-		found := answer.Groups[0]
-		return found.GroupState == "Stable" && len(found.Members) == expected, nil
+	if expected == 0 {
+		return
+	}
+	checks.Eventually("the group is stable", func() bool {
+		found := checks.Must(it.DescribeGroups(ctx, &kafka.DescribeGroupsRequest{GroupIDs: []string{group}})).Groups[0]
+		return found.GroupState == "Stable" && len(found.Members) == expected
 	})
 }
 
