@@ -85,8 +85,6 @@ export function sampleRecords (count) {
   }))
 }
 
-const sum = numbers => numbers.reduce((total, number) => total + number, 0)
-
 // Whether all partitions are held, none twice, and by all members.
 export function allShared (members, partitions = 4) {
   const held = members.flatMap(member => member.partitions())
@@ -96,25 +94,33 @@ export function allShared (members, partitions = 4) {
 
 // Two members share the partitions, one leaves, the other takes all; nothing is lost or read twice.
 //
-// `join` gives a member with `partitions()`, `read` (values) and `leave()`; `send` sends values to all partitions.
-export async function twoMembersShareAndOneLeaves (join, send) {
+// The topic has four partitions. `join` gives a member with `partitions()`, `read` (values) and `leave()`. Gives the
+// values that were sent, sorted.
+export async function twoMembersShareAndOneLeaves (client, topic, join) {
+  const sent = []
+  async function send (what) {
+    await client.settled?.()
+    const values = range(0, 40).map(i => `${what} ${i}`)
+    for (const partition of range(0, 4)) await client.sendPlain(topic, partition, values.filter((_, i) => i % 4 === partition))
+    sent.push(...values)
+  }
+
   const first = await join()
   await eventually(() => allShared([first]), 'one member has all partitions')
   const second = await join()
   await eventually(() => allShared([first, second]), 'two members share the partitions')
   const read = () => [...first.read, ...second.read]
 
-  const shared = range(0, 40).map(i => `shared ${i}`)
-  await send(shared)
+  await send('shared')
   await eventually(() => read().length >= 40, 'the two have read all')
   assert(first.read.length > 0 && second.read.length > 0, 'one of the two members read nothing')
   await second.leave()
   await eventually(() => allShared([first]), 'the one that is left has all partitions')
-  const alone = range(0, 40).map(i => `alone ${i}`)
-  await send(alone)
+  await send('alone')
   await eventually(() => read().length >= 80, 'the one that is left has read all')
   await first.leave()
-  assert.deepEqual(read().sort(), [...shared, ...alone].sort())
+  assert.deepEqual(read().sort(), sent.sort())
+  return sent
 }
 
 // A static member that restarts gets its partitions back, and the other keeps its own all the while.

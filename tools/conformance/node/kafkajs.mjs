@@ -5,7 +5,8 @@ import zlib from 'node:zlib'
 import kafkajs from 'kafkajs'
 import snappy from 'kafkajs-snappy'
 import lz4 from 'lz4js'
-import { assert, bootstrap, codecs, eventually, nodes, range, replicas, run, sampleRecords, sleep, twoMembersShareAndOneLeaves, unique } from './checks.mjs'
+import { assert, bootstrap, eventually, nodes, range, replicas, run, sampleRecords, sleep, twoMembersShareAndOneLeaves, unique } from './checks.mjs'
+import { recordChecks } from './records.mjs'
 import { transactionChecks } from './transactions.mjs'
 
 const { CompressionCodecs, CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = kafkajs
@@ -24,6 +25,7 @@ const lz4Independent = bytes => {
 CompressionCodecs[CompressionTypes.Snappy] = snappy
 CompressionCodecs[CompressionTypes.LZ4] = codec(lz4Independent, lz4.decompress)
 CompressionCodecs[CompressionTypes.ZSTD] = codec(zlib.zstdCompressSync, zlib.zstdDecompressSync)
+const compressionTypes = { none: 0, gzip: 1, snappy: 2, lz4: 3, zstd: 4 }
 
 const kafka = new Kafka({ clientId: 'somebody', brokers: [bootstrap], logLevel: logLevel.NOTHING, retry: { retries: 5 } })
 const admin = kafka.admin()
@@ -36,11 +38,11 @@ async function newTopic (what, partitions = 1, configEntries = []) {
 }
 
 // Sends the records to one partition and returns the offset of the first.
-async function send (topic, records, { partition = 0, compression, acks, ...config } = {}) {
+async function send (topic, records, { partition = 0, compression = 'none', acks, ...config } = {}) {
   const producer = kafka.producer(config)
   await producer.connect()
   const messages = records.map(record => ({ ...record, partition, timestamp: record.timestamp && String(record.timestamp) }))
-  const [answer] = await producer.send({ topic, messages, compression, acks })
+  const [answer] = await producer.send({ topic, messages, compression: compressionTypes[compression], acks })
   await producer.disconnect()
   return answer && Number(answer.baseOffset)
 }
@@ -55,7 +57,13 @@ async function subscribed (topic, { groupId = unique('group'), from = {}, run = 
   await consumer.connect()
   await consumer.subscribe({ topics: [topic], fromBeginning: true, ...from })
   await consumer.run({ eachMessage: async one => { found.push(one) }, ...run })
-  return { consumer, found, partitions: () => assignment }
+  return {
+    consumer,
+    found,
+    get read () { return found.map(({ message }) => String(message.value)) },
+    partitions: () => assignment,
+    leave: () => consumer.disconnect()
+  }
 }
 
 async function read (topic, count) {
@@ -75,19 +83,12 @@ async function refusal (promise) {
   }
 }
 
-async function roundTripOfEveryCodec (config) {
-  for (const name of codecs) {
-    const topic = await newTopic(name)
-    const records = sampleRecords(300)
-    const compression = { none: 0, gzip: 1, snappy: 2, lz4: 3, zstd: 4 }[name]
-    assert.equal(await send(topic, records, { compression, ...config }), 0)
-    assert.deepEqual((await read(topic, 300)).map(asRecord), records, name)
-  }
-}
-
-const transacting = {
+const client = {
   newTopic,
   refusal,
+  send,
+  read,
+  asRecord,
   fenced: ['INVALID_PRODUCER_EPOCH'],
   sendPlain: (topic, partition, values) => send(topic, values.map(value => ({ value })), { partition }),
 
@@ -125,8 +126,7 @@ const transacting = {
 
   async member (groupId, topic, each) {
     const eachMessage = one => each(groupId, one, String(one.message.value))
-    const { consumer, partitions } = await subscribed(topic, { groupId, run: { autoCommit: false, eachMessage } })
-    return { partitions, leave: () => consumer.disconnect() }
+    return subscribed(topic, { groupId, run: { autoCommit: false, eachMessage } })
   }
 }
 
@@ -142,15 +142,7 @@ await run(createRequire(import.meta.url)('kafkajs/package.json').version, {
     return `${brokers.length} node(s)`
   },
 
-  roundTripOfEveryCodec: () => roundTripOfEveryCodec({}),
-
-  roundTripOfEveryCodecWithIdempotence: () => roundTripOfEveryCodec({ idempotent: true }),
-
-  async everyLevelOfAcks () {
-    const topic = await newTopic('acks')
-    for (const acks of [-1, 1, 0]) await send(topic, sampleRecords(10), { acks })
-    assert.equal((await read(topic, 30)).length, 30)
-  },
+  ...recordChecks(client),
 
   async idempotentProducerSendsMany () {
     const topic = await newTopic('idempotent', 2)
@@ -160,20 +152,6 @@ await run(createRequire(import.meta.url)('kafkajs/package.json').version, {
     await producer.disconnect()
     const values = (await read(topic, 20)).map(({ value }) => Number(value))
     assert.deepEqual(values.sort((a, b) => a - b), range(0, 20))
-  },
-
-  async largeMessageAndOneTooLarge () {
-    const topic = await newTopic('large', 1, [{ name: 'max.message.bytes', value: '2000000' }])
-    const large = Buffer.alloc(1_800_000, 'large ')
-    await send(topic, [{ value: large }])
-    assert.deepEqual((await read(topic, 1))[0].value, large)
-    assert.equal(await refusal(send(topic, [{ value: Buffer.alloc(3_000_000) }])), 'MESSAGE_TOO_LARGE')
-  },
-
-  async automaticCreationOfATopic () {
-    const topic = unique('automatic')
-    await send(topic, [{ value: Buffer.from('v') }])
-    assert.equal(String((await read(topic, 1))[0].value), 'v')
   },
 
   async seekAndPause () {
@@ -238,21 +216,7 @@ await run(createRequire(import.meta.url)('kafkajs/package.json').version, {
   async twoMembersShareAndOneLeaves () {
     const topic = await newTopic('shared', 4)
     const groupId = unique('shared')
-    await twoMembersShareAndOneLeaves(
-      async () => {
-        const { consumer, found, partitions } = await subscribed(topic, { groupId })
-        return {
-          partitions,
-          get read () { return found.map(({ message }) => String(message.value)) },
-          leave: () => consumer.disconnect()
-        }
-      },
-      async values => {
-        for (const partition of range(0, 4)) {
-          await send(topic, values.filter((_, i) => i % 4 === partition).map(value => ({ value })), { partition })
-        }
-      }
-    )
+    await twoMembersShareAndOneLeaves(client, topic, () => subscribed(topic, { groupId }))
   },
 
   async subscriptionByPattern () {
@@ -330,5 +294,5 @@ await run(createRequire(import.meta.url)('kafkajs/package.json').version, {
     assert.deepEqual((await read(topic, 20)).map(({ offset }) => Number(offset)), range(30, 50))
   },
 
-  ...transactionChecks(transacting)
+  ...transactionChecks(client)
 })

@@ -4,7 +4,8 @@ import { createRequire } from 'node:module'
 import { dirname, join } from 'node:path'
 import { readFileSync } from 'node:fs'
 import { Admin, ConfigResourceTypes, Consumer, IncrementalAlterConfigOperationTypes, ListOffsetTimestamps, Producer } from '@platformatic/kafka'
-import { assert, bootstrap, codecs, eventually, nodes, range, replicas, run, sampleRecords, sleep, staticMemberKeepsItsPartitions, twoMembersShareAndOneLeaves, unique } from './checks.mjs'
+import { assert, bootstrap, eventually, nodes, range, replicas, run, sampleRecords, sleep, staticMemberKeepsItsPartitions, twoMembersShareAndOneLeaves, unique } from './checks.mjs'
+import { recordChecks } from './records.mjs'
 import { transactionChecks } from './transactions.mjs'
 
 // How long a fetch waits for records.
@@ -79,32 +80,13 @@ async function refusal (promise) {
   }
 }
 
-async function roundTripOfEveryCodec (config) {
-  for (const compression of codecs) {
-    const topic = await newTopic(compression)
-    const records = sampleRecords(300)
-    assert.equal(await send(topic, records, { compression, ...config }), 0)
-    assert.deepEqual((await read(topic, 300)).map(asRecord), records, compression)
-  }
-}
-
-async function toAllPartitions (topic, values) {
-  for (const partition of range(0, 4)) {
-    const mine = values.filter((_, i) => i % 4 === partition)
-    await send(topic, mine.map(value => ({ value: Buffer.from(value) })), { partition })
-  }
-}
-
 // The client hands out what a fetch brings that it sent before a rebalance, of partitions that are others' by now.
 const settled = () => sleep(maxWaitTime + 200)
 
 async function shared (config) {
   const topic = await newTopic('shared', 4)
   const groupId = unique('shared')
-  await twoMembersShareAndOneLeaves(() => subscribed(topic, { groupId, ...config }), async values => {
-    await settled()
-    await toAllPartitions(topic, values)
-  })
+  await twoMembersShareAndOneLeaves(client, topic, () => subscribed(topic, { groupId, ...config }))
 }
 
 // The end, or another place, of every partition.
@@ -115,10 +97,14 @@ async function offsets (topic, timestamp = ListOffsetTimestamps.LATEST, partitio
   return found.sort((a, b) => a.partitionIndex - b.partitionIndex).map(({ offset }) => Number(offset))
 }
 
-const transacting = {
+const client = {
   newTopic,
   refusal,
+  send,
+  read,
+  asRecord,
   settled,
+  automaticCreation: { autocreateTopics: true },
   fenced: ['PRODUCER_FENCED', 'INVALID_PRODUCER_EPOCH'],
   sendPlain: (topic, partition, values) => send(topic, values.map(value => ({ value: Buffer.from(value) })), { partition }),
 
@@ -177,15 +163,7 @@ await run(version, {
     return `${brokers.size} node(s)`
   },
 
-  roundTripOfEveryCodec: () => roundTripOfEveryCodec({}),
-
-  roundTripOfEveryCodecWithIdempotence: () => roundTripOfEveryCodec({ idempotent: true }),
-
-  async everyLevelOfAcks () {
-    const topic = await newTopic('acks')
-    for (const acks of [-1, 1, 0]) await send(topic, sampleRecords(10), { acks })
-    assert.equal((await read(topic, 30)).length, 30)
-  },
+  ...recordChecks(client),
 
   async idempotentProducerSendsMany () {
     const topic = await newTopic('idempotent', 2)
@@ -196,20 +174,6 @@ await run(version, {
     await producer.close()
     const values = (await read(topic, 20)).map(({ value }) => Number(value))
     assert.deepEqual(values.sort((a, b) => a - b), range(0, 20))
-  },
-
-  async largeMessageAndOneTooLarge () {
-    const topic = await newTopic('large', 1, [{ name: 'max.message.bytes', value: '2000000' }])
-    const large = Buffer.alloc(1_800_000, 'large ')
-    await send(topic, [{ value: large }])
-    assert.deepEqual((await read(topic, 1))[0].value, large)
-    assert.equal(await refusal(send(topic, [{ value: Buffer.alloc(3_000_000) }])), 'MESSAGE_TOO_LARGE')
-  },
-
-  async automaticCreationOfATopic () {
-    const topic = unique('automatic')
-    await send(topic, [{ value: Buffer.from('v') }], { autocreateTopics: true })
-    assert.equal(String((await read(topic, 1))[0].value), 'v')
   },
 
   async startAtAnOffsetAndPause () {
@@ -338,5 +302,5 @@ await run(version, {
     assert.deepEqual((await read(topic, 20)).map(({ offset }) => Number(offset)), range(30, 50))
   },
 
-  ...transactionChecks(transacting)
+  ...transactionChecks(client)
 })

@@ -110,38 +110,28 @@ export function transactionChecks (client) {
       const copy = await client.newTopic('copy', 2)
       const unused = [0, 1]
       const group = unique('copiers')
-      const sent = []
-      await twoMembersShareAndOneLeaves(
-        async () => {
-          const producer = await newProducer()
-          const own = unused.pop()
-          const read = []
-          const member = await client.member(group, source, async (member, message, value) => {
-            for (const end of read.length === 0 ? ['abort', 'commit'] : ['commit']) {
-              const transaction = await producer.begin()
-              await transaction.send(copy, own, [value])
-              await transaction.sendOffset(member, message)
-              await transaction[end]()
-            }
-            read.push(value)
-          })
-          return { ...member, read }
-        },
-        async values => {
-          await client.settled?.()
-          for (const partition of range(0, 4)) {
-            await client.sendPlain(source, partition, values.filter((_, i) => i % 4 === partition))
+      const sent = await twoMembersShareAndOneLeaves(client, source, async () => {
+        const producer = await newProducer()
+        const own = unused.pop()
+        const read = []
+        const member = await client.member(group, source, async (member, message, value) => {
+          for (const end of read.length === 0 ? ['abort', 'commit'] : ['commit']) {
+            const transaction = await producer.begin()
+            await transaction.send(copy, own, [value])
+            await transaction.sendOffset(member, message)
+            await transaction[end]()
           }
-          sent.push(...values)
-        }
-      )
+          read.push(value)
+        })
+        return { ...member, read }
+      })
       const reader = await client.reader(copy, true)
       for (const partition of [0, 1]) {
         await client.sendPlain(copy, partition, ['~ last'])
         await eventually(() => reader.values(partition).includes('~ last'), 'the copy is read')
       }
       await reader.leave()
-      assert.deepEqual([0, 1].flatMap(reader.values).sort(), [...sent.sort(), '~ last', '~ last'])
+      assert.deepEqual([0, 1].flatMap(reader.values).sort(), [...sent, '~ last', '~ last'])
       assert.equal(await client.committed(group, source), sent.length / 4)
     })
   }
