@@ -8,12 +8,14 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.Comparator;
+import java.util.List;
 import java.util.Objects;
 import java.util.Queue;
 import java.util.UUID;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.ExecutionException;
+import java.util.regex.Pattern;
 
 /**
  * What the checks of all Java programs share: names, limits of time, and one line of outcome for each check.
@@ -179,6 +181,11 @@ final class Checks {
             }
             Thread.sleep(20);
         }
+    }
+
+    /** The first group of each match; ^ and $ match at each line. */
+    static List<String> all(String told, String pattern) {
+        return Pattern.compile(pattern, Pattern.MULTILINE).matcher(told).results().map(it -> it.group(1)).toList();
     }
 
     static void equal(Object found, Object expected) {

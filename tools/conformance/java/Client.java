@@ -1,8 +1,6 @@
 import static java.util.stream.Collectors.toMap;
 
 import java.time.Duration;
-import java.util.ArrayList;
-import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 import java.util.regex.Pattern;
@@ -100,12 +98,6 @@ abstract class Client {
                     .filter(replica -> replica.topic().equals(topic)).count() == partitions);
         }
         return topic;
-    }
-
-    static String[] and(String[] some, String... more) {
-        var all = new ArrayList<>(Arrays.asList(some));
-        all.addAll(Arrays.asList(more));
-        return all.toArray(new String[0]);
     }
 
     static List<Long> range(int from, int to) {
@@ -257,7 +249,7 @@ abstract class Client {
         Records.send(Records.samples(topic, 1, 50));
         var first = new TopicPartition(topic, 0);
         var second = new TopicPartition(topic, 1);
-        var settings = and(protocol, "group.id", Checks.unique("commits"));
+        var settings = Records.and(protocol, "group.id", Checks.unique("commits"));
         try (var consumer = Records.consumer(settings)) {
             consumer.subscribe(List.of(topic));
             Records.poll(consumer, 100);
@@ -277,7 +269,7 @@ abstract class Client {
 
     private void twoShare(String[] protocol) throws Exception {
         var topic = newTopic("shared", 4);
-        var settings = and(protocol, "group.id", Checks.unique("shared"), "enable.auto.commit", "true");
+        var settings = Records.and(protocol, "group.id", Checks.unique("shared"), "enable.auto.commit", "true");
         Member.twoShareAndOneLeaves(topic, 4, () -> new Member(Records.consumer(settings), topic));
     }
 
@@ -287,7 +279,7 @@ abstract class Client {
         for (var topic : List.of(one, other)) {
             Records.send(List.of(new ProducerRecord<>(topic, Records.bytes(topic))));
         }
-        try (var consumer = Records.consumer(and(protocol, "group.id", Checks.unique("pattern")))) {
+        try (var consumer = Records.consumer(Records.and(protocol, "group.id", Checks.unique("pattern")))) {
             consumer.subscribe(Pattern.compile(Pattern.quote(one) + "|" + Pattern.quote(other)));
             Checks.equal(Records.values(Records.poll(consumer, 2)).stream().sorted().toList(),
                     List.of(one, other).stream().sorted().toList());

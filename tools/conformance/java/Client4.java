@@ -49,14 +49,14 @@ final class Client4 extends Client {
     /** A static member that restarts gets its partitions back, and the other keeps its own all the while. */
     private void staticMember(String[] protocol) throws Exception {
         var topic = newTopic("static", 4);
-        var settings = and(protocol, "group.id", Checks.unique("static"));
-        var first = new Member(Records.consumer(and(settings, "group.instance.id", "one")), topic);
-        var second = new Member(Records.consumer(and(settings, "group.instance.id", "two")), topic);
+        var settings = Records.and(protocol, "group.id", Checks.unique("static"));
+        var first = new Member(Records.consumer(Records.and(settings, "group.instance.id", "one")), topic);
+        var second = new Member(Records.consumer(Records.and(settings, "group.instance.id", "two")), topic);
         Member.awaitAllShared(4, first, second);
         var had = first.partitions;
         int changes = second.changes;
         first.leave();
-        var again = new Member(Records.consumer(and(settings, "group.instance.id", "one")), topic);
+        var again = new Member(Records.consumer(Records.and(settings, "group.instance.id", "one")), topic);
         Checks.eventually("the restarted member has partitions", () -> !again.partitions.isEmpty());
         Checks.equal(again.partitions, had);
         Checks.equal(second.changes, changes);

@@ -4,7 +4,6 @@ import java.io.InputStreamReader;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.regex.Pattern;
 
 /** A cluster of a check's own, for checks that kill its brokers: the others share theirs. */
 final class ClusterProcess implements AutoCloseable {
@@ -21,11 +20,7 @@ final class ClusterProcess implements AutoCloseable {
         List.of(settings).forEach(setting -> command.addAll(List.of("--set", setting)));
         process = new ProcessBuilder(command).redirectErrorStream(true).start();
         lines = new BufferedReader(new InputStreamReader(process.getInputStream()));
-        address = all(serving(), "bootstrap.servers=(\\S+)").get(0);
-    }
-
-    private static List<String> all(String told, String pattern) {
-        return Pattern.compile(pattern, Pattern.MULTILINE).matcher(told).results().map(it -> it.group(1)).toList();
+        address = Checks.all(serving(), "bootstrap.servers=(\\S+)").get(0);
     }
 
     /** What the command says up to a line with these words. */
@@ -42,7 +37,7 @@ final class ClusterProcess implements AutoCloseable {
 
     private String serving() throws IOException {
         var told = until("Ctrl-C");
-        pids = all(told, "^ +\\d+ +(\\d+) ");
+        pids = Checks.all(told, "^ +\\d+ +(\\d+) ");
         return told;
     }
 

@@ -8,7 +8,6 @@ import java.util.Map;
 import java.util.TreeMap;
 import java.util.concurrent.Future;
 import java.util.stream.IntStream;
-import org.apache.kafka.clients.admin.AdminClient;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.clients.producer.Producer;
@@ -39,11 +38,9 @@ final class KilledBrokers {
     static void check() throws Exception {
         try (var cluster = new ClusterProcess(Checks.folder(), Checks.BROKERS, 1)) {
             var own = new String[] {"bootstrap.servers", cluster.address};
-            try (var admin = AdminClient.create(Records.config(own))) {
-                admin.createTopics(List.of(new NewTopic(TOPIC, PARTITIONS, Checks.REPLICAS))).all().get();
-            }
-            var producer = Records.producer(Client.and(own, "enable.idempotence", "true", "acks", "all"));
-            try (producer; var consumer = Records.consumer(Client.and(own, "group.id", TOPIC))) {
+            Records.createTopics(cluster.address, new NewTopic(TOPIC, PARTITIONS, Checks.REPLICAS));
+            var producer = Records.producer(Records.and(own, "enable.idempotence", "true", "acks", "all"));
+            try (producer; var consumer = Records.consumer(Records.and(own, "group.id", TOPIC))) {
                 new KilledBrokers(producer, consumer).goThrough(cluster);
             }
         }

@@ -8,7 +8,6 @@ import java.util.Map;
 import java.util.Random;
 import java.util.TreeMap;
 import java.util.stream.Stream;
-import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
@@ -101,11 +100,8 @@ final class Migration {
     private static void createTopics(String address) throws Exception {
         int codecs = Records.CODECS.size();
         var compacted = Map.of("cleanup.policy", "compact", "segment.bytes", "1048576", "min.cleanable.dirty.ratio", "0.01");
-        try (var admin = Admin.create(Records.config("bootstrap.servers", address))) {
-            admin.createTopics(List.of(new NewTopic(CODECS, codecs, (short) 1), new NewTopic(EMPTY_AT_FIRST, codecs, (short) 1),
-                    new NewTopic(COMPACTED, 1, (short) 1).configs(compacted), new NewTopic(READ_BY_GROUPS, 1, (short) 1)))
-                    .all().get();
-        }
+        Records.createTopics(address, new NewTopic(CODECS, codecs, (short) 1), new NewTopic(EMPTY_AT_FIRST, codecs, (short) 1),
+                new NewTopic(COMPACTED, 1, (short) 1).configs(compacted), new NewTopic(READ_BY_GROUPS, 1, (short) 1));
     }
 
     private static void writeWithAllCodecs(String address, String topic) throws Exception {
@@ -172,16 +168,11 @@ final class Migration {
     private static Map<Integer, List<String>> contents(String address, String topic) {
         var contents = new TreeMap<Integer, List<String>>();
         try (var consumer = Records.consumer("bootstrap.servers", address)) {
-            var partitions = consumer.partitionsFor(topic).stream()
-                    .map(it -> new TopicPartition(topic, it.partition())).toList();
+            var partitions = Records.partitions(consumer, topic);
             partitions.forEach(partition -> contents.put(partition.partition(), new ArrayList<>()));
             consumer.assign(partitions);
-            for (var end : consumer.endOffsets(partitions).entrySet()) {
-                while (consumer.position(end.getKey()) < end.getValue()) {
-                    consumer.poll(Duration.ofMillis(100))
-                            .forEach(record -> contents.get(record.partition()).add(text(record)));
-                }
-            }
+            Records.pollUpTo(consumer.endOffsets(partitions), consumer, () -> consumer.poll(Duration.ofMillis(100))
+                    .forEach(record -> contents.get(record.partition()).add(text(record))));
         }
         return contents;
     }

@@ -8,6 +8,10 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Properties;
+import java.util.stream.IntStream;
+import java.util.stream.Stream;
+import org.apache.kafka.clients.admin.AdminClient;
+import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
@@ -44,11 +48,28 @@ final class Records {
         return config;
     }
 
+    static String[] and(String[] some, String... more) {
+        return Stream.concat(Stream.of(some), Stream.of(more)).toArray(String[]::new);
+    }
+
+    static void createTopics(String address, NewTopic... topics) throws Exception {
+        try (var admin = AdminClient.create(config("bootstrap.servers", address))) {
+            admin.createTopics(List.of(topics)).all().get();
+        }
+    }
+
     /** Version 2 takes acks=1 unless it is told, and then has its answer before the followers have the records. */
     static KafkaProducer<byte[], byte[]> producer(String... settings) {
         var config = Checks.BROKERS > 1 ? config("acks", "all") : config();
         config.putAll(config(settings));
         return new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer());
+    }
+
+    /** A producer that has its id and its epoch. */
+    static KafkaProducer<byte[], byte[]> transactional(String id, String... settings) {
+        var producer = producer(and(settings, "transactional.id", id));
+        producer.initTransactions();
+        return producer;
     }
 
     /** A consumer that begins with the first record and commits only what it is told to. */
@@ -134,6 +155,19 @@ final class Records {
             consumer.seekToBeginning(here);
             return poll(consumer, count);
         }
+    }
+
+    static List<TopicPartition> partitions(Consumer<?, ?> consumer, String topic) {
+        return IntStream.range(0, consumer.partitionsFor(topic).size()).mapToObj(it -> new TopicPartition(topic, it)).toList();
+    }
+
+    /** Has the consumer poll until it has reached these offsets. */
+    static void pollUpTo(Map<TopicPartition, Long> ends, Consumer<?, ?> consumer, Runnable poll) {
+        ends.forEach((partition, end) -> {
+            while (consumer.position(partition) < end) {
+                poll.run();
+            }
+        });
     }
 
     /** A record as text, the same for one that was sent and one that was read. */

@@ -108,8 +108,7 @@ final class ShareConsumers implements AutoCloseable {
 
     private void readCommitted() throws Exception {
         set("share.isolation.level", "read_committed");
-        try (var producer = Records.producer("transactional.id", group)) {
-            producer.initTransactions();
+        try (var producer = Records.transactional(group)) {
             for (int number = 0; number < 3; number++) {
                 producer.beginTransaction();
                 producer.send(record(0, number));

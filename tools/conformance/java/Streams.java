@@ -90,8 +90,7 @@ final class Streams {
     private static void endWith(Map<String, String> expected, String topic, Application... applications) throws Exception {
         var found = new TreeMap<String, String>();
         try (var consumer = Records.consumer(Transactions.COMMITTED)) {
-            var partitions = consumer.partitionsFor(topic).stream()
-                    .map(it -> new TopicPartition(topic, it.partition())).toList();
+            var partitions = Records.partitions(consumer, topic);
             consumer.assign(partitions);
             try {
                 Checks.eventually("the topic is as expected", () -> {
@@ -107,11 +106,7 @@ final class Streams {
             for (var application : applications) {
                 application.close();
             }
-            for (var end : consumer.endOffsets(partitions).entrySet()) {
-                while (consumer.position(end.getKey()) < end.getValue()) {
-                    poll(consumer, found);
-                }
-            }
+            Records.pollUpTo(consumer.endOffsets(partitions), consumer, () -> poll(consumer, found));
         }
         Checks.equal(found, expected);
     }
@@ -279,11 +274,11 @@ final class Streams {
         var broker = BrokerProcess.corelog(folder, "127.0.0.1:0", small);
         var own = new String[] {"bootstrap.servers", broker.address};
         var told = new TreeMap<String, List<Long>>(Map.of("to", new ArrayList<>(), "be", new ArrayList<>()));
-        try (var producer = Records.producer(own); var consumer = Records.consumer(Client.and(own, Transactions.COMMITTED))) {
+        try (var producer = Records.producer(own); var consumer = Records.consumer(Records.and(own, Transactions.COMMITTED))) {
             producer.partitionsFor("lines");
             consumer.assign(producer.partitionsFor("counts").stream().map(it -> new TopicPartition("counts", it.partition())).toList());
             // Without a cache every count is told.
-            var settings = Client.and(Client.and(own, EXACTLY_ONCE), "statestore.cache.max.bytes", "0");
+            var settings = Records.and(Records.and(own, EXACTLY_ONCE), "statestore.cache.max.bytes", "0");
             try (var application = new Application("kills", Checks.folder(), wordCount("lines", "counts"), settings)) {
                 var sent = new int[1];
                 for (int kills = 0; kills <= 3; kills++) {

@@ -6,7 +6,6 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
-import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
@@ -33,10 +32,8 @@ final class TieredTopic implements AutoCloseable {
         broker = BrokerProcess.corelog(folder, "127.0.0.1:0", "log.retention.check.interval.ms=100",
                 "remote.copy.max.lag.ms=-1", "transaction.state.log.num.partitions=1");
         address = broker.address;
-        try (var admin = Admin.create(Records.config("bootstrap.servers", address))) {
-            var settings = Map.of("remote.storage.enable", "true", "segment.bytes", "16384", "local.retention.bytes", "1");
-            admin.createTopics(List.of(new NewTopic(NAME, 1, (short) 1).configs(settings))).all().get();
-        }
+        var settings = Map.of("remote.storage.enable", "true", "segment.bytes", "16384", "local.retention.bytes", "1");
+        Records.createTopics(address, new NewTopic(NAME, 1, (short) 1).configs(settings));
         fill();
         Checks.eventually("one segment is left on the disk", () -> localSegments().size() == 1);
         Checks.isTrue(sent.get(sent.size() - RECORDS_OF_PAIR + 1).offset() < localStart(), "the last pair begins on the disk");
@@ -44,10 +41,8 @@ final class TieredTopic implements AutoCloseable {
     }
 
     private void fill() throws Exception {
-        try (var committing = Records.producer("bootstrap.servers", address, "transactional.id", "committing");
-                var aborting = Records.producer("bootstrap.servers", address, "transactional.id", "aborting")) {
-            committing.initTransactions();
-            aborting.initTransactions();
+        try (var committing = Records.transactional("committing", "bootstrap.servers", address);
+                var aborting = Records.transactional("aborting", "bootstrap.servers", address)) {
             long timestamp = 0;
             for (int pair = 0; pair < PAIRS; pair++) {
                 committing.beginTransaction();

@@ -28,9 +28,7 @@ final class TransactionAdministration {
     }
 
     private static Producer<byte[], byte[]> producer(String id) {
-        var producer = Records.producer("transactional.id", id, "transaction.timeout.ms", "50000");
-        producer.initTransactions();
-        return producer;
+        return Records.transactional(id, "transaction.timeout.ms", "50000");
     }
 
     private TransactionDescription described(String id) throws Exception {

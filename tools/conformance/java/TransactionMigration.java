@@ -59,9 +59,9 @@ final class TransactionMigration {
 
     private void kafkaWrites() throws Exception {
         List<Writer> writers;
-        try (var kafka = BrokerProcess.kafka(folder, SMALL); var admin = admin(kafka)) {
+        try (var kafka = BrokerProcess.kafka(folder, SMALL)) {
             var topic = new NewTopic(HERE.topic(), 1, (short) 1).configs(Map.of("segment.bytes", "1048576"));
-            admin.createTopics(List.of(topic)).all().get();
+            Records.createTopics(kafka.address, topic);
             writers = write(kafka);
             // Two stay open, with one behind them that is committed and one that is aborted.
             writers.get(0).send();
@@ -74,7 +74,8 @@ final class TransactionMigration {
         }
         writers.forEach(Writer::abandon);
         Migration.copy(kafkas, corelogs.resolve("import"));
-        try (var kafka = BrokerProcess.kafka(folder); var admin = admin(kafka)) {
+        try (var kafka = BrokerProcess.kafka(folder);
+                var admin = Admin.create(Records.config("bootstrap.servers", kafka.address))) {
             Checks.isTrue(end(kafka, "read_committed") < end(kafka, "read_uncommitted"), "no transaction is open");
             admin.fenceProducers(IDS).all().get();
             served = serves(kafka);
@@ -124,10 +125,6 @@ final class TransactionMigration {
         return lines;
     }
 
-    private static Admin admin(BrokerProcess broker) {
-        return Admin.create(Records.config("bootstrap.servers", broker.address));
-    }
-
     /** Transactions that overlap each other and the ends of segments, with plain records between them. */
     private List<Writer> write(BrokerProcess broker) throws Exception {
         var writers = IDS.stream().map(id -> new Writer(broker, id)).toList();
@@ -167,9 +164,8 @@ final class TransactionMigration {
         Writer(BrokerProcess broker, String id) {
             this.id = id;
             // No time-out may end what is to stay open.
-            producer = Records.producer("bootstrap.servers", broker.address, "transactional.id", id,
+            producer = Records.transactional(id, "bootstrap.servers", broker.address,
                     "transaction.timeout.ms", "600000", "linger.ms", "0");
-            producer.initTransactions();
             try (var consumer = Records.consumer("bootstrap.servers", broker.address, "group.id", id)) {
                 group = consumer.groupMetadata();
             }

@@ -27,27 +27,17 @@ final class TransactionTools {
         return Tools.run("TransactionsCommand", arguments);
     }
 
-    private static Producer<byte[], byte[]> producer(String id, String... settings) {
-        var producer = Records.producer(Client.and(settings, "transactional.id", id));
-        producer.initTransactions();
-        return producer;
-    }
-
-    private static List<String> all(String told, String pattern) {
-        return Pattern.compile(pattern, Pattern.MULTILINE).matcher(told).results().map(it -> it.group(1)).toList();
-    }
-
     private static void shown() throws Exception {
         var topic = Tools.newTopic("shown", 2);
         var id = Checks.unique("transactional");
-        try (var producer = producer(id)) {
+        try (var producer = Records.transactional(id)) {
             Transactions.beginWith(producer, topic, "committed", 1);
             producer.commitTransaction();
             Transactions.beginWith(producer, topic, "open", 2);
             var listed = transactions("list");
             Tools.says(listed, "^" + id + "\\s+\\d+\\s+\\d+\\s+Ongoing");
-            var producerId = all(listed, "^" + id + "\\s+\\d+\\s+(\\d+)").get(0);
-            Checks.equal(all(transactions("list", "--transactional-id-pattern", id + ".*"), "^(\\S+)\\s+\\d"), List.of(id));
+            var producerId = Checks.all(listed, "^" + id + "\\s+\\d+\\s+(\\d+)").get(0);
+            Checks.equal(Checks.all(transactions("list", "--transactional-id-pattern", id + ".*"), "^(\\S+)\\s+\\d"), List.of(id));
             // Coordinator, id, producer id, epoch, state, time-out, start, duration, partitions.
             Tools.says(transactions("describe", "--transactional-id", id), "^\\d+\\s+" + id + "\\s+" + producerId
                     + "\\s+1\\s+Ongoing\\s+60000\\s+\\d{13}\\s+-?\\d+\\s+" + topic + "-\\d," + topic + "-\\d");
@@ -69,7 +59,7 @@ final class TransactionTools {
     private static void ended(boolean byId) throws Exception {
         var topic = Tools.newTopic("ended", 2);
         var id = Checks.unique("transactional");
-        var producer = producer(id);
+        var producer = Records.transactional(id);
         try {
             Transactions.beginWith(producer, topic, "open", 2);
             Records.send(List.of(Transactions.record(topic, 0, "behind"), Transactions.record(topic, 1, "behind")));
@@ -97,7 +87,7 @@ final class TransactionTools {
         Producer<byte[], byte[]> producer;
         try (var broker = BrokerProcess.corelog(folder, "127.0.0.1:0", "transaction.state.log.num.partitions=1")) {
             Records.send(List.of(Transactions.record("hanging", 0, "before")), "bootstrap.servers", broker.address);
-            producer = producer("hanging", "bootstrap.servers", broker.address);
+            producer = Records.transactional("hanging", "bootstrap.servers", broker.address);
             Transactions.beginWith(producer, "hanging", "open", 1);
             Records.send(List.of(Transactions.record("hanging", 0, "behind")), "bootstrap.servers", broker.address);
         }
@@ -115,9 +105,9 @@ final class TransactionTools {
             Tools.says(Tool.run("TransactionsCommand", find), "^hanging\\s+0\\s+\\d+\\s+0\\s+-1\\s+1\\s");
             Tool.run("TransactionsCommand", "--bootstrap-server", broker.address, "abort", "--topic", "hanging",
                     "--partition", 0, "--start-offset", 1);
-            var read = Records.read("hanging", 0, 2, Client.and(Transactions.COMMITTED, "bootstrap.servers", broker.address));
+            var read = Records.read("hanging", 0, 2, Records.and(Transactions.COMMITTED, "bootstrap.servers", broker.address));
             Checks.equal(Records.values(read), List.of("before", "behind"));
-            Checks.equal(all(Tool.run("TransactionsCommand", find), "^(hanging)"), List.of());
+            Checks.equal(Checks.all(Tool.run("TransactionsCommand", find), "^(hanging)"), List.of());
         }
     }
 
@@ -147,13 +137,13 @@ final class TransactionTools {
         Checks.isTrue(!Checks.AGAINST_CORELOG || broker.exitCode() == 0, "the broker ended with " + broker.exitCode());
 
         var segment = dump(data.resolve("dumped-0"), ".log", "--print-data-log");
-        Checks.equal(all(segment, "^baseOffset.* (isTransactional: \\w+ isControl: \\w+) .*isvalid: true").size(), 6);
-        Checks.equal(all(segment, "(?:payload|endTxnMarker): (\\w+)"), List.of("kept", "COMMIT", "dropped", "ABORT", "last", "COMMIT"));
+        Checks.equal(Checks.all(segment, "^baseOffset.* (isTransactional: \\w+ isControl: \\w+) .*isvalid: true").size(), 6);
+        Checks.equal(Checks.all(segment, "(?:payload|endTxnMarker): (\\w+)"), List.of("kept", "COMMIT", "dropped", "ABORT", "last", "COMMIT"));
         // A marker has the epoch of the next transaction.
-        Checks.equal(all(segment, "^baseOffset.* producerEpoch: (\\d+) .*isTransactional: true"), List.of("0", "1", "1", "2", "2", "3"));
-        var producerId = all(segment, " producerId: (\\d+)").get(0);
+        Checks.equal(Checks.all(segment, "^baseOffset.* producerEpoch: (\\d+) .*isTransactional: true"), List.of("0", "1", "1", "2", "2", "3"));
+        var producerId = Checks.all(segment, " producerId: (\\d+)").get(0);
 
-        Checks.equal(all(dump(data.resolve("dumped-0"), ".txnindex"), "^(version: .*)"),
+        Checks.equal(Checks.all(dump(data.resolve("dumped-0"), ".txnindex"), "^(version: .*)"),
                 List.of("version: 0 producerId: " + producerId + " firstOffset: 2 lastOffset: 3 lastStableOffset: 4"));
 
         var state = dump(data.resolve("__transaction_state-0"), ".log", "--transaction-log-decoder");
@@ -161,16 +151,16 @@ final class TransactionTools {
         Tools.says(state, "\"producerId\":" + producerId + ",.*\"transactionTimeoutMs\":60000,.*\"topic\":\"dumped\",\"partitionIds\":\\[0]");
         // Each transaction takes in the partition, and then the group's. Corelog may leave the record of Complete out.
         var commit = " Ongoing Ongoing PrepareCommit( CompleteCommit)?";
-        Tools.says(String.join(" ", all(state, "\"transactionStatus\":\"(\\w+)")),
+        Tools.says(String.join(" ", Checks.all(state, "\"transactionStatus\":\"(\\w+)")),
                 "^Empty" + commit + commit.replace("Commit", "Abort") + commit + "$");
 
         var offsets = dump(data.resolve("__consumer_offsets-0"), ".log", "--offsets-decoder");
-        Checks.equal(all(offsets, "(?:\"offset\":|endTxnMarker: )(\\w+)"), List.of("4", "COMMIT", "7", "ABORT", "4", "COMMIT"));
+        Checks.equal(Checks.all(offsets, "(?:\"offset\":|endTxnMarker: )(\\w+)"), List.of("4", "COMMIT", "7", "ABORT", "4", "COMMIT"));
     }
 
     private static void commitAbortAndCommit(String... broker) throws Exception {
-        try (var producer = producer("dumped", broker);
-                var consumer = Records.consumer(Client.and(broker, "group.id", "dumped"));
+        try (var producer = Records.transactional("dumped", broker);
+                var consumer = Records.consumer(Records.and(broker, "group.id", "dumped"));
                 var admin = Admin.create(Records.config(broker))) {
             for (var value : List.of("kept", "dropped", "last")) {
                 Transactions.beginWith(producer, "dumped", value, 1);

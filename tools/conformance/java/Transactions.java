@@ -58,7 +58,7 @@ final class Transactions {
 
     /** One that has its id and its epoch, and is closed at the end of the check. */
     private Producer<byte[], byte[]> producer(String id, String... settings) {
-        var producer = Records.producer(Client.and(settings, "transactional.id", id));
+        var producer = Records.producer(Records.and(settings, "transactional.id", id));
         producers.add(producer);
         producer.initTransactions();
         return producer;
@@ -180,7 +180,7 @@ final class Transactions {
         sendPlain(topic, 0, "behind");
         reads(topic, 0, List.of("behind"), COMMITTED);
         // The last is what Kafka 4.4 says in protocol 2.
-        refused(slow::commitTransaction, Client.and(FENCED, "InvalidTxnStateException"));
+        refused(slow::commitTransaction, Records.and(FENCED, "InvalidTxnStateException"));
         var again = producer(id);
         beginWith(again, topic, "in time", 1);
         again.commitTransaction();
@@ -222,7 +222,7 @@ final class Transactions {
     }
 
     private static Consumer<byte[], byte[]> member(String group, String... settings) {
-        return Records.consumer(Client.and(Client.and(settings, COMMITTED), "group.id", group));
+        return Records.consumer(Records.and(Records.and(settings, COMMITTED), "group.id", group));
     }
 
     private long committed(String group, TopicPartition partition) throws Exception {
@@ -306,7 +306,7 @@ final class Transactions {
                 broker = BrokerProcess.corelog(folder, own[1], small);
             }
             reads("restarts", 0, List.of("stopped before", "stopped after", "killed before", "killed after"),
-                    Client.and(own, COMMITTED));
+                    Records.and(own, COMMITTED));
         } finally {
             broker.kill();
         }
