@@ -7,7 +7,7 @@ from pathlib import Path
 from subprocess import PIPE
 from typing import NamedTuple
 
-from launcher import Failed, Process, until
+from launcher import Failed, Process, run, until
 from rig import ROOT
 from rig.cluster import Corelog
 
@@ -15,6 +15,8 @@ from rig.cluster import Corelog
 PROGRESS_S = 60
 # A load that waits for a demoted broker's probation may take this long to tell its counts.
 COUNTS_S = 600
+COMPILE_S = 600
+SOURCES = ROOT / "tools/conformance/java"
 
 
 class Counts(NamedTuple):
@@ -25,10 +27,12 @@ class Counts(NamedTuple):
 
 class JavaLoad:
     def __init__(self, program: str, cluster: Corelog, jars: Path, *arguments: str) -> None:
+        classes, source = cluster.folder / f"{program}.classes", SOURCES / f"{program}.java"
+        run(["javac", "-proc:none", "-d", classes, "-cp", f"{jars}/*", "-sourcepath", SOURCES, source], COMPILE_S)
         command = [
             "java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData",
             "-Dorg.slf4j.simpleLogger.showDateTime=true", "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS",
-            "-cp", f"{jars}/*", f"{ROOT}/tools/conformance/java/{program}.java", cluster.bootstrap(), *arguments,
+            "-cp", f"{classes}:{jars}/*", program, cluster.bootstrap(), *arguments,
         ]
         log, name = cluster.folder / f"{program}.log", f"{program}.java"
         self._process = cluster.enter_context(Process(command, log, name=name, stdin=PIPE, stdout=PIPE))

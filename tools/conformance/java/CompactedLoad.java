@@ -6,26 +6,20 @@ import java.util.Map;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.stream.IntStream;
-import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
-import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.clients.producer.RecordMetadata;
 import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.TopicPartition;
-import org.apache.kafka.common.errors.TimeoutException;
-import org.apache.kafka.common.serialization.StringDeserializer;
-import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * A load of bench/scripts/self_care.py: transactions with default settings add, overwrite and delete the keys of a compacted topic.
+ * A {@link Load} of bench/scripts/self_care.py: transactions with default settings add, overwrite and delete a compacted topic's keys.
  *
- * <p>Each round is a transaction on all partitions, and some are aborted. For each line of standard input it prints the rounds
- * sent, the rounds read, and the aborts. At the end of that input it compares what a reader saw meanwhile, and what a new one
- * sees, with the committed records. A difference, or an error that an abort does not cure, ends the program with 1.
+ * <p>Each round is a transaction on all partitions, and some are aborted. Progress counts the rounds sent and the rounds read. At
+ * the end it compares what a reader saw meanwhile, and what a new one sees, with the committed records.
  */
-final class CompactedLoad {
+final class CompactedLoad extends Load {
     private static final String TOPIC = "compacted";
     private static final List<TopicPartition> PARTITIONS = IntStream.range(0, 4).mapToObj(it -> new TopicPartition(TOPIC, it)).toList();
     private static final Duration ROUND = Duration.ofMillis(500);
@@ -43,44 +37,27 @@ final class CompactedLoad {
 
     private record Key(int partition, String name) {}
 
-    private final String address;
     private final Map<Position, Update> committed = new HashMap<>();
     /** The records that compaction must keep. */
     private final Map<Key, Position> newest = new HashMap<>();
     private volatile long sent;
     private volatile long read;
-    private volatile long aborts;
     private volatile boolean sending = true;
 
     private CompactedLoad(String address) {
-        this.address = address;
+        super(address);
     }
 
     public static void main(String[] arguments) throws Exception {
-        Thread.setDefaultUncaughtExceptionHandler((thread, error) -> fail(error));
         new CompactedLoad(arguments[0]).run();
     }
 
-    private static synchronized void fail(Throwable error) {
-        error.printStackTrace();
-        System.out.println("fatal in " + Thread.currentThread().getName() + ": " + error + ", caused by " + error.getCause());
-        Runtime.getRuntime().halt(1);
-    }
-
     private void run() throws Exception {
-        try (var admin = Admin.create(config(Map.of()))) {
-            var topic = new NewTopic(TOPIC, PARTITIONS.size(), (short) 3).configs(Map.of("cleanup.policy", "compact"));
-            admin.createTopics(List.of(topic)).all().get();
-        }
-        var sender = new Thread(this::send, "sender");
-        sender.start();
-        var reader = new Thread(() -> compare(readUntilEnded(sender)), "reader");
-        reader.start();
-        for (int next; (next = System.in.read()) >= 0; ) {
-            if (next == '\n') {
-                System.out.println(sent + " " + read + " " + aborts);
-            }
-        }
+        var topic = new NewTopic(TOPIC, PARTITIONS.size(), (short) 3).configs(Map.of("cleanup.policy", "compact"));
+        Records.createTopics(Checks.bootstrap, topic);
+        var sender = start("sender", this::send);
+        var reader = start("reader", () -> compare(readUntilEnded(sender)));
+        reportUntilInputEnds(() -> new Progress(sent, read));
         sending = false;
         reader.join();
         var kept = readUntilEnded(sender);
@@ -92,19 +69,13 @@ final class CompactedLoad {
                 + newest.size() + " keys, and nothing of " + aborts + " aborted transactions");
     }
 
-    private void send() {
-        var config = config(Map.of("transactional.id", TOPIC));
-        try (var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer())) {
-            retryTimeouts(producer::initTransactions);
+    private void send() throws InterruptedException, ExecutionException {
+        try (var producer = transactional(TOPIC)) {
             for (; sending; sent++) {
                 if (!commitsRound(producer)) {
-                    // After a fatal error, this throws.
-                    retryTimeouts(producer::abortTransaction);
-                    aborts++;
+                    abort(producer);
                 }
             }
-        } catch (InterruptedException | ExecutionException error) {
-            fail(error);
         }
     }
 
@@ -151,24 +122,11 @@ final class CompactedLoad {
         return updates;
     }
 
-    /** After a timeout, a producer allows only the same call. */
-    private static void retryTimeouts(Runnable call) {
-        while (true) {
-            try {
-                call.run();
-                return;
-            } catch (TimeoutException error) {
-                error.printStackTrace();
-            }
-        }
-    }
-
     /** Reads the topic from its start to where it ends once the sender has ended. */
     private Map<Position, Update> readUntilEnded(Thread sender) {
         var records = new HashMap<Position, Update>();
         var rounds = new HashMap<Integer, Long>();
-        try (var consumer = consumer("read_committed");
-                var uncommitted = consumer("read_uncommitted")) {
+        try (var consumer = consumer()) {
             consumer.assign(PARTITIONS);
             Runnable poll = () -> consumer.poll(ROUND).forEach(it -> {
                 if (records.put(new Position(it.partition(), it.offset()), new Update(it.key(), it.value())) != null) {
@@ -182,12 +140,7 @@ final class CompactedLoad {
                 poll.run();
                 read = PARTITIONS.stream().mapToLong(it -> rounds.getOrDefault(it.partition(), 0L)).min().orElseThrow();
             }
-            // A transaction that stays open keeps the consumer from these.
-            uncommitted.endOffsets(PARTITIONS).forEach((partition, end) -> {
-                while (consumer.position(partition) < end) {
-                    poll.run();
-                }
-            });
+            pollToEnd(consumer, PARTITIONS, poll);
         }
         return records;
     }
@@ -203,16 +156,5 @@ final class CompactedLoad {
                 throw new AssertionError("the newest record of " + key + " is missing at " + position);
             }
         });
-    }
-
-    private KafkaConsumer<String, String> consumer(String isolationLevel) {
-        var config = config(Map.of("isolation.level", isolationLevel, "auto.offset.reset", "earliest"));
-        return new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer());
-    }
-
-    private Map<String, Object> config(Map<String, Object> settings) {
-        var config = new HashMap<>(settings);
-        config.put("bootstrap.servers", address);
-        return config;
     }
 }

@@ -22,21 +22,18 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.clients.producer.RecordMetadata;
 import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.TopicPartition;
-import org.apache.kafka.common.errors.TimeoutException;
-import org.apache.kafka.common.serialization.StringDeserializer;
-import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * The load of bench/scripts/tiered.py: overlapping transactions with default settings, of which every fourth aborts. Its arguments
- * are the address, a mode, the topic, and a file for the list of committed records.
+ * The {@link Load} of bench/scripts/tiered.py: overlapping transactions with default settings, of which every fourth aborts. Its
+ * arguments are the address, a mode, the topic, and a file for the list of committed records.
  *
- * <p>In mode {@code fill}, a reader reads the topic from its start again and again. For each line of standard input it prints
- * the KiB committed to each partition, the KiB that the reader has passed, and the aborts. At the end of that input it
- * compares the topic with what was acknowledged, has a group commit in the middle of each partition, and writes the file.
+ * <p>In mode {@code fill}, a reader reads the topic from its start again and again. Progress counts the KiB committed to each
+ * partition, and the KiB that the reader has passed. At the end it compares the topic with what was acknowledged, has a group
+ * commit in the middle of each partition, and writes the file.
  *
  * <p>In mode {@code restored}, it demands the file's records and the group's offsets, and then goes on writing.
  */
-final class TieredLoad {
+final class TieredLoad extends Load {
     private static final int WRITERS = 3;
     /** Of a transaction, in each partition. */
     private static final int RECORDS = 16;
@@ -66,25 +63,22 @@ final class TieredLoad {
         }
     }
 
-    private final String address;
     private final String topic;
     private final List<TopicPartition> partitions;
     private final NavigableSet<Entry> committed = new ConcurrentSkipListSet<>();
     private final AtomicLong sent = new AtomicLong();
-    private final AtomicLong aborts = new AtomicLong();
     private volatile long passed;
     private volatile boolean running = true;
 
     private TieredLoad(String address, String topic) {
-        this.address = address;
+        super(address);
         this.topic = topic;
-        try (var consumer = consumer(Map.of())) {
-            partitions = IntStream.range(0, consumer.partitionsFor(topic).size()).mapToObj(it -> new TopicPartition(topic, it)).toList();
+        try (var consumer = consumer()) {
+            partitions = Records.partitions(consumer, topic);
         }
     }
 
     public static void main(String[] arguments) throws Exception {
-        Thread.setDefaultUncaughtExceptionHandler((thread, error) -> fail(error));
         var load = new TieredLoad(arguments[0], arguments[2]);
         switch (arguments[1]) {
             case "fill" -> load.fill(Path.of(arguments[3]));
@@ -93,28 +87,17 @@ final class TieredLoad {
         }
     }
 
-    private static synchronized void fail(Throwable error) {
-        error.printStackTrace();
-        System.out.println("fatal in " + Thread.currentThread().getName() + ": " + error + ", caused by " + error.getCause());
-        Runtime.getRuntime().halt(1);
-    }
-
     private void fill(Path file) throws IOException, InterruptedException {
-        var threads = new ArrayList<>(List.of(new Thread(this::readRepeatedly, "reader")));
-        IntStream.range(0, WRITERS).forEach(it -> threads.add(new Thread(() -> write(it), "writer" + it)));
-        threads.forEach(Thread::start);
-        for (int read; (read = System.in.read()) >= 0; ) {
-            if (read == '\n') {
-                System.out.println(sent + " " + passed + " " + aborts);
-            }
-        }
+        var threads = new ArrayList<>(List.of(start("reader", this::readRepeatedly)));
+        IntStream.range(0, WRITERS).forEach(it -> threads.add(start("writer" + it, () -> write(it))));
+        reportUntilInputEnds(() -> new Progress(sent.get(), passed));
         running = false;
         for (var thread : threads) {
             thread.join();
         }
         compare("the topic", readFromStart(), committed);
         int aborted = countAborted();
-        try (var consumer = consumer(Map.of("group.id", GROUP))) {
+        try (var consumer = strictConsumer("group.id", GROUP)) {
             var offsets = new HashMap<TopicPartition, OffsetAndMetadata>();
             middles().forEach((partition, offset) -> offsets.put(partition, new OffsetAndMetadata(offset)));
             consumer.commitSync(offsets);
@@ -130,7 +113,7 @@ final class TieredLoad {
 
         var middles = middles();
         var rest = committed.stream().filter(it -> it.offset() >= middles.get(partitions.get(it.partition()))).toList();
-        try (var consumer = consumer(Map.of("group.id", GROUP))) {
+        try (var consumer = strictConsumer("group.id", GROUP)) {
             var read = new ArrayList<Entry>();
             consumer.subscribe(List.of(topic));
             while (consumer.assignment().size() < partitions.size()) {
@@ -140,7 +123,7 @@ final class TieredLoad {
         }
 
         // An id of the old cluster, whose aborted transactions must not hide the new records.
-        try (var producer = transactional(0)) {
+        try (var producer = transactional("writer0")) {
             if (!transact(producer, "restored", true)) {
                 throw new AssertionError("the restored topic takes no transaction");
             }
@@ -150,7 +133,7 @@ final class TieredLoad {
     }
 
     private void write(int writer) {
-        try (var producer = transactional(writer)) {
+        try (var producer = transactional("writer" + writer)) {
             for (int round = 0; running; round++) {
                 transact(producer, writer + "-" + round, (round + writer) % ABORT_EVERY != 0);
             }
@@ -179,9 +162,7 @@ final class TieredLoad {
         } catch (KafkaException error) {
             error.printStackTrace();
         }
-        // After a fatal error, this throws.
-        retryTimeouts(producer::abortTransaction);
-        aborts.incrementAndGet();
+        abort(producer);
         return false;
     }
 
@@ -190,18 +171,6 @@ final class TieredLoad {
             return new Entry(acknowledgement.get().partition(), acknowledgement.get().offset(), label);
         } catch (ExecutionException | InterruptedException error) {
             throw new AssertionError(label + " is committed, but not acknowledged", error);
-        }
-    }
-
-    /** After a timeout, a producer allows only the same call. */
-    private static void retryTimeouts(Runnable call) {
-        while (true) {
-            try {
-                call.run();
-                return;
-            } catch (TimeoutException error) {
-                error.printStackTrace();
-            }
         }
     }
 
@@ -252,7 +221,7 @@ final class TieredLoad {
     }
 
     private List<Entry> readFromStart(String isolation) {
-        try (var consumer = consumer(Map.of("isolation.level", isolation))) {
+        try (var consumer = strictConsumer("isolation.level", isolation)) {
             consumer.assign(partitions);
             partitions.forEach(it -> consumer.seek(it, 0));
             return readToEnd(consumer, new ArrayList<>());
@@ -261,13 +230,7 @@ final class TieredLoad {
 
     /** Reads up to the high watermarks, and so waits for the open transactions. Keeps the order within each partition. */
     private List<Entry> readToEnd(KafkaConsumer<String, String> consumer, List<Entry> read) {
-        try (var uncommitted = consumer(Map.of("isolation.level", "read_uncommitted"))) {
-            uncommitted.endOffsets(partitions).forEach((partition, end) -> {
-                while (consumer.position(partition) < end) {
-                    poll(consumer, read);
-                }
-            });
-        }
+        pollToEnd(consumer, partitions, () -> poll(consumer, read));
         read.sort(Comparator.comparingInt(Entry::partition));
         return read;
     }
@@ -299,18 +262,8 @@ final class TieredLoad {
         return (label + " ").repeat(VALUE_BYTES / label.length()).concat(" ".repeat(label.length())).substring(0, VALUE_BYTES);
     }
 
-    private KafkaProducer<String, String> transactional(int writer) {
-        var config = Map.<String, Object>of("bootstrap.servers", address, "transactional.id", "writer" + writer);
-        var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer());
-        retryTimeouts(producer::initTransactions);
-        return producer;
-    }
-
     /** A consumer that fails rather than skips, if an offset is missing or out of range. */
-    private KafkaConsumer<String, String> consumer(Map<String, Object> settings) {
-        var config = new HashMap<String, Object>(Map.of("bootstrap.servers", address, "isolation.level", "read_committed",
-                "enable.auto.commit", false, "auto.offset.reset", "none"));
-        config.putAll(settings);
-        return new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer());
+    private static KafkaConsumer<String, String> strictConsumer(String... settings) {
+        return consumer(Records.and(settings, "auto.offset.reset", "none"));
     }
 }
