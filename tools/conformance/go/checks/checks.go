@@ -37,25 +37,26 @@ const (
 )
 
 // Client is what the checks need of a client. Every call waits for its end.
+// One that returns no error fails the check itself.
 type Client interface {
-	Nodes() (int, error)
+	Nodes() int
 	CreateTopic(topic string, partitions int, configs map[string]string) error
 	DeleteTopic(topic string) error
 	// AddPartitions gives the topic so many partitions in all.
 	AddPartitions(topic string, total int) error
 	// Topics are the numbers of partitions by topic.
-	Topics() (map[string]int, error)
-	TopicConfig(topic, name string) (string, error)
+	Topics() map[string]int
+	TopicConfig(topic, name string) string
 	AlterTopicConfig(topic, name, value string) error
 	Produce(topic string, partition int, records []Record, how Sending) error
 	// Read gives so many records from the offset on.
-	Read(topic string, partition int, offset int64, count int) ([]Record, error)
+	Read(topic string, partition int, offset int64, count int) []Record
 	// OffsetAt is the offset of the first record at or after the time, or that of Earliest or Latest.
-	OffsetAt(topic string, partition int, at int64) (int64, error)
+	OffsetAt(topic string, partition int, at int64) int64
 	// Join has a member of the group hand over each value that it reads, until it leaves.
-	Join(group, topic string, read func(value string)) (leave func() error, err error)
-	Committed(group, topic string, partition int) (int64, error)
-	Groups() ([]string, error)
+	Join(group, topic string, read func(value string)) (leave func() error)
+	Committed(group, topic string, partition int) int64
+	Groups() []string
 	DeleteGroup(group string) error
 	// DeleteRecords deletes those before the offset.
 	DeleteRecords(topic string, partition int, offset int64) error
@@ -108,7 +109,7 @@ func newTopicWith(configs map[string]string, what string, partitions int) string
 }
 
 // It is 0 for a topic that the client does not list.
-func partitionsOf(topic string) int { return Must(client.Topics())[topic] }
+func partitionsOf(topic string) int { return client.Topics()[topic] }
 
 // Samples are records that compress, with everything in them that a record can have.
 func Samples(count int) []Record {
@@ -156,7 +157,7 @@ func texts(records []Record) []string {
 
 func metadata() string {
 	topic := NewTopic("metadata", 3)
-	equal("nodes", Must(client.Nodes()), nodes)
+	equal("nodes", client.Nodes(), nodes)
 	equal("partitions", partitionsOf(topic), 3)
 	return fmt.Sprintf("%d node(s)", nodes)
 }
@@ -165,14 +166,14 @@ func roundTrip(how Sending) {
 	topic := NewTopic("round-trip", 1)
 	sent := Samples(300)
 	Succeed(client.Produce(topic, 0, sent, how))
-	found := Must(client.Read(topic, 0, 0, len(sent)))
+	found := client.Read(topic, 0, 0, len(sent))
 	equal("records", texts(found), texts(sent))
 }
 
 func acknowledgements(acks int) {
 	topic := NewTopic("acks", 1)
 	Succeed(client.Produce(topic, 0, Samples(100), Sending{Codec: "none", Acks: acks}))
-	found := Must(client.Read(topic, 0, 0, 100))
+	found := client.Read(topic, 0, 0, 100)
 	equal("records", len(found), 100)
 }
 
@@ -183,7 +184,7 @@ func offsets() {
 	for _, one := range []struct{ at, expected int64 }{
 		{Earliest, 0}, {Latest, 100}, {sent[0].Time, 0}, {sent[42].Time, 42}, {sent[99].Time, 99},
 	} {
-		found := Must(client.OffsetAt(topic, 0, one.at))
+		found := client.OffsetAt(topic, 0, one.at)
 		equal(fmt.Sprintf("offset at %d", one.at), found, one.expected)
 	}
 }
@@ -228,12 +229,12 @@ func sorted(values []string) []string { return slices.Sorted(slices.Values(value
 func TwoShareAndOneLeaves() { twoShareAndOneLeaves(client.Join) }
 
 // Gives the values that were sent, sorted.
-func twoShareAndOneLeaves(join func(group, topic string, read func(string)) (func() error, error)) []string {
+func twoShareAndOneLeaves(join func(group, topic string, read func(string)) func() error) []string {
 	topic := NewTopic("shared", partitions)
 	group := Unique("shared")
 	var first, second reading
-	leaveFirst := Must(join(group, topic, first.add))
-	leaveSecond := Must(join(group, topic, second.add))
+	leaveFirst := join(group, topic, first.add)
+	leaveSecond := join(group, topic, second.add)
 	var sent []string
 	sendAndAwait := func(what string) {
 		sent = append(sent, sendToAll(topic, what)...)
@@ -257,13 +258,13 @@ func goesOn() {
 	for _, what := range []string{"first", "second"} {
 		sent := sendToAll(topic, what)
 		var member reading
-		leave := Must(client.Join(group, topic, member.add))
+		leave := client.Join(group, topic, member.add)
 		Eventually("all is read", func() bool { return len(member.all()) >= len(sent) })
 		Succeed(leave())
 		equal("records of the "+what+" member", sorted(member.all()), sent)
 	}
-	equal("committed offset", Must(client.Committed(group, topic, 3)), 20)
-	groups := Must(client.Groups())
+	equal("committed offset", client.Committed(group, topic, 3), 20)
+	groups := client.Groups()
 	Require(slices.Contains(groups, group), "%s is not among %d groups", group, len(groups))
 	Succeed(client.DeleteGroup(group))
 }
@@ -283,7 +284,7 @@ func configs() {
 	for _, expected := range []string{"7200000", "3600000"} {
 		Succeed(client.AlterTopicConfig(topic, "retention.ms", expected))
 		Eventually("retention.ms is "+expected, func() bool {
-			return Must(client.TopicConfig(topic, "retention.ms")) == expected
+			return client.TopicConfig(topic, "retention.ms") == expected
 		})
 	}
 	Require(client.AlterTopicConfig(topic, "retention.ms", "long") != nil, "retention.ms=long was taken")
@@ -293,5 +294,5 @@ func deleteRecords() {
 	topic := NewTopic("delete", 1)
 	Succeed(client.Produce(topic, 0, Samples(50), uncompressed))
 	Succeed(client.DeleteRecords(topic, 0, 30))
-	equal("first offset", Must(client.OffsetAt(topic, 0, Earliest)), 30)
+	equal("first offset", client.OffsetAt(topic, 0, Earliest), 30)
 }

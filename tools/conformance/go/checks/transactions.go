@@ -10,10 +10,10 @@ type Transacting interface {
 	// Transactional is a producer that has its id and its epoch.
 	Transactional(id string, timeout time.Duration) (Producer, error)
 	// Follow hands over each value of a partition, from its beginning, until it is stopped.
-	Follow(topic string, partition int, committed bool, read func(value string)) (stop func(), err error)
+	Follow(topic string, partition int, committed bool, read func(value string)) (stop func())
 	// Copy has a member of the group copy one topic to partition 0 of another, until it leaves. It commits its offsets
 	// in the transactions, aborts the first one, and hands over each value whose copy is committed.
-	Copy(group, from, to string, copied func(value string)) (leave func() error, err error)
+	Copy(group, from, to string, copied func(value string)) (leave func() error)
 	// Code is the broker's error code behind an error, or 0.
 	Code(err error) int
 }
@@ -89,7 +89,7 @@ type reader struct {
 
 func follow(topic string, partition int, committed bool) *reader {
 	it := &reader{}
-	it.stop = Must(transacting.Follow(topic, partition, committed, it.add))
+	it.stop = transacting.Follow(topic, partition, committed, it.add)
 	return it
 }
 
@@ -185,7 +185,7 @@ func timeOutAboveTheMaximum() {
 // Members copy a topic while they come and go; each record is copied once.
 func offsetsAcrossRebalances() {
 	to := NewTopic("copy", 1)
-	sent := twoShareAndOneLeaves(func(group, from string, read func(string)) (func() error, error) {
+	sent := twoShareAndOneLeaves(func(group, from string, read func(string)) func() error {
 		return transacting.Copy(group, from, to, read)
 	})
 	const last = "~ last"

@@ -48,9 +48,8 @@ func connect(options ...kgo.Opt) *kgo.Client {
 	return client
 }
 
-func (it *franz) Nodes() (int, error) {
-	found, err := it.admin.ListBrokers(ctx)
-	return len(found), err
+func (it *franz) Nodes() int {
+	return len(checks.Must(it.admin.ListBrokers(ctx)))
 }
 
 func (it *franz) CreateTopic(topic string, partitions int, configs map[string]string) error {
@@ -72,31 +71,26 @@ func (it *franz) AddPartitions(topic string, total int) error {
 	return errors.Join(err, answers.Error())
 }
 
-func (it *franz) Topics() (map[string]int, error) {
+func (it *franz) Topics() map[string]int {
 	// Asked for no more than the topics, it answers from a cache that another check may have filled.
-	details, err := it.admin.ListTopics(kadm.WithAuthorizedOps(ctx))
+	details := checks.Must(it.admin.ListTopics(kadm.WithAuthorizedOps(ctx)))
 	found := map[string]int{}
 	for name, detail := range details {
 		found[name] = len(detail.Partitions)
 	}
-	return found, err
+	return found
 }
 
-func (it *franz) TopicConfig(topic, name string) (string, error) {
-	resources, err := it.admin.DescribeTopicConfigs(ctx, topic)
-	if err != nil {
-		return "", err
-	}
-	resource, err := resources.On(topic, nil)
-	if err != nil {
-		return "", err
-	}
+func (it *franz) TopicConfig(topic, name string) string {
+	resources := checks.Must(it.admin.DescribeTopicConfigs(ctx, topic))
+	resource := checks.Must(resources.On(topic, nil))
+	checks.Succeed(resource.Err)
 	for _, config := range resource.Configs {
 		if config.Key == name {
-			return config.MaybeValue(), resource.Err
+			return config.MaybeValue()
 		}
 	}
-	return "", resource.Err
+	return ""
 }
 
 func (it *franz) AlterTopicConfig(topic, name, value string) error {
@@ -137,16 +131,14 @@ func (it *franz) Produce(topic string, partition int, records []checks.Record, h
 	return producer.ProduceSync(ctx, sent...).FirstErr()
 }
 
-func (it *franz) Read(topic string, partition int, offset int64, count int) ([]checks.Record, error) {
+func (it *franz) Read(topic string, partition int, offset int64, count int) []checks.Record {
 	start := map[string]map[int32]kgo.Offset{topic: {int32(partition): kgo.NewOffset().At(offset)}}
 	consumer := connect(kgo.ConsumePartitions(start))
 	defer consumer.Close()
 	var found []checks.Record
 	for len(found) < count {
 		fetches := consumer.PollFetches(ctx)
-		if err := fetches.Err(); err != nil {
-			return nil, err
-		}
+		checks.Succeed(fetches.Err())
 		for _, record := range fetches.Records() {
 			one := checks.Record{Key: record.Key, Value: record.Value, Time: record.Timestamp.UnixMilli()}
 			for _, header := range record.Headers {
@@ -155,28 +147,24 @@ func (it *franz) Read(topic string, partition int, offset int64, count int) ([]c
 			found = append(found, one)
 		}
 	}
-	return found, nil
+	return found
 }
 
-func (it *franz) OffsetAt(topic string, partition int, at int64) (int64, error) {
+func (it *franz) OffsetAt(topic string, partition int, at int64) int64 {
 	var found kadm.ListedOffsets
-	var err error
 	switch at {
 	case checks.Earliest:
-		found, err = it.admin.ListStartOffsets(ctx, topic)
+		found = checks.Must(it.admin.ListStartOffsets(ctx, topic))
 	case checks.Latest:
-		found, err = it.admin.ListEndOffsets(ctx, topic)
+		found = checks.Must(it.admin.ListEndOffsets(ctx, topic))
 	default:
-		found, err = it.admin.ListOffsetsAfterMilli(ctx, at, topic)
-	}
-	if err != nil {
-		return 0, err
+		found = checks.Must(it.admin.ListOffsetsAfterMilli(ctx, at, topic))
 	}
 	offset, _ := found.Lookup(topic, int32(partition))
-	return offset.Offset, offset.Err
+	return checks.Must(offset.Offset, offset.Err)
 }
 
-func (it *franz) Join(group, topic string, read func(string)) (func() error, error) {
+func (it *franz) Join(group, topic string, read func(string)) func() error {
 	commit := func(_ context.Context, client *kgo.Client, _ map[string][]int32) {
 		_ = client.CommitUncommittedOffsets(ctx)
 	}
@@ -198,18 +186,17 @@ func (it *franz) Join(group, topic string, read func(string)) (func() error, err
 	return func() error {
 		stop()
 		return <-done
-	}, nil
+	}
 }
 
-func (it *franz) Committed(group, topic string, partition int) (int64, error) {
-	found, err := it.admin.FetchOffsets(ctx, group)
+func (it *franz) Committed(group, topic string, partition int) int64 {
+	found := checks.Must(it.admin.FetchOffsets(ctx, group))
 	offset, _ := found.Lookup(topic, int32(partition))
-	return offset.At, err
+	return offset.At
 }
 
-func (it *franz) Groups() ([]string, error) {
-	found, err := it.admin.ListGroups(ctx)
-	return found.Groups(), err
+func (it *franz) Groups() []string {
+	return checks.Must(it.admin.ListGroups(ctx)).Groups()
 }
 
 func (it *franz) DeleteGroup(group string) error {

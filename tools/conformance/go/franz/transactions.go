@@ -36,7 +36,7 @@ func (it producer) End(commit bool) error {
 	return it.EndTransaction(ctx, kgo.TransactionEndTry(commit))
 }
 
-func (it *franz) Follow(topic string, partition int, committed bool, read func(string)) (func(), error) {
+func (it *franz) Follow(topic string, partition int, committed bool, read func(string)) func() {
 	isolation := kgo.ReadUncommitted()
 	if committed {
 		isolation = kgo.ReadCommitted()
@@ -48,17 +48,14 @@ func (it *franz) Follow(topic string, partition int, committed bool, read func(s
 			fetches.EachRecord(func(record *kgo.Record) { read(string(record.Value)) })
 		}
 	}()
-	return consumer.Close, nil
+	return consumer.Close
 }
 
-func (it *franz) Copy(group, from, to string, copied func(string)) (func() error, error) {
-	session, err := kgo.NewGroupTransactSession(it.transactional(checks.Unique("copier"),
+func (it *franz) Copy(group, from, to string, copied func(string)) func() error {
+	session := checks.Must(kgo.NewGroupTransactSession(it.transactional(checks.Unique("copier"),
 		kgo.SeedBrokers(checks.Bootstrap), kgo.ConsumerGroup(group), kgo.ConsumeTopics(from),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
-		kgo.HeartbeatInterval(500*time.Millisecond), kgo.FetchMaxWait(500*time.Millisecond))...)
-	if err != nil {
-		return nil, err
-	}
+		kgo.HeartbeatInterval(500*time.Millisecond), kgo.FetchMaxWait(500*time.Millisecond))...))
 	// After an abort, also one for a rebalance, the session goes back to the committed offsets.
 	copySome := func(records []*kgo.Record, commit bool) error {
 		if err := session.Begin(); err != nil {
@@ -95,7 +92,7 @@ func (it *franz) Copy(group, from, to string, copied func(string)) (func() error
 	return func() error {
 		stop()
 		return <-done
-	}, nil
+	}
 }
 
 func (it *franz) Code(err error) int {

@@ -48,9 +48,10 @@ func connect(protocol sarama.KafkaVersion) (*client, error) {
 	return &client{connected, admin}, err
 }
 
-func (it *client) Nodes() (int, error) {
+func (it *client) Nodes() int {
 	brokers, _, err := it.admin.DescribeCluster()
-	return len(brokers), err
+	checks.Succeed(err)
+	return len(brokers)
 }
 
 func (it *client) CreateTopic(topic string, partitions int, configs map[string]string) error {
@@ -68,22 +69,20 @@ func (it *client) AddPartitions(topic string, total int) error {
 	return it.admin.CreatePartitions(topic, int32(total), nil, false)
 }
 
-func (it *client) Topics() (map[string]int, error) {
-	details, err := it.admin.ListTopics()
+func (it *client) Topics() map[string]int {
+	details := checks.Must(it.admin.ListTopics())
 	found := map[string]int{}
 	for name, detail := range details {
 		found[name] = int(detail.NumPartitions)
 	}
-	return found, err
+	return found
 }
 
-func (it *client) TopicConfig(topic, name string) (string, error) {
+func (it *client) TopicConfig(topic, name string) string {
 	asked := sarama.ConfigResource{Type: sarama.TopicResource, Name: topic, ConfigNames: []string{name}}
-	entries, err := it.admin.DescribeConfig(asked)
-	if err != nil || len(entries) != 1 {
-		return "", fmt.Errorf("%d entries: %w", len(entries), err)
-	}
-	return entries[0].Value, nil
+	entries := checks.Must(it.admin.DescribeConfig(asked))
+	checks.Require(len(entries) == 1, "%d entries", len(entries))
+	return entries[0].Value
 }
 
 func (it *client) AlterTopicConfig(topic, name, value string) error {
@@ -124,22 +123,16 @@ func (it *client) Produce(topic string, partition int, records []checks.Record, 
 	return errors.Join(producer.SendMessages(sent), producer.Close())
 }
 
-func (it *client) Read(topic string, partition int, offset int64, count int) ([]checks.Record, error) {
-	consumer, err := sarama.NewConsumerFromClient(it.Client)
-	if err != nil {
-		return nil, err
-	}
+func (it *client) Read(topic string, partition int, offset int64, count int) []checks.Record {
+	consumer := checks.Must(sarama.NewConsumerFromClient(it.Client))
 	defer consumer.Close()
-	reader, err := consumer.ConsumePartition(topic, int32(partition), offset)
-	if err != nil {
-		return nil, err
-	}
+	reader := checks.Must(consumer.ConsumePartition(topic, int32(partition), offset))
 	defer reader.Close()
 	var found []checks.Record
 	for len(found) < count {
 		select {
 		case err := <-reader.Errors():
-			return nil, err
+			panic(err)
 		case message := <-reader.Messages():
 			one := checks.Record{Key: message.Key, Value: message.Value, Time: message.Timestamp.UnixMilli()}
 			for _, header := range message.Headers {
@@ -148,12 +141,12 @@ func (it *client) Read(topic string, partition int, offset int64, count int) ([]
 			found = append(found, one)
 		}
 	}
-	return found, nil
+	return found
 }
 
-func (it *client) OffsetAt(topic string, partition int, at int64) (int64, error) {
+func (it *client) OffsetAt(topic string, partition int, at int64) int64 {
 	// Earliest and Latest are Sarama's own numbers.
-	return it.GetOffset(topic, int32(partition), at)
+	return checks.Must(it.GetOffset(topic, int32(partition), at))
 }
 
 type member struct{ read func(string) }
@@ -176,15 +169,12 @@ func (it member) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.
 	}
 }
 
-func (it *client) Join(group, topic string, read func(string)) (func() error, error) {
+func (it *client) Join(group, topic string, read func(string)) func() error {
 	return join(it.Config(), group, topic, member{read})
 }
 
-func join(config *sarama.Config, group, topic string, handler sarama.ConsumerGroupHandler) (func() error, error) {
-	consumer, err := sarama.NewConsumerGroup([]string{checks.Bootstrap}, group, config)
-	if err != nil {
-		return nil, err
-	}
+func join(config *sarama.Config, group, topic string, handler sarama.ConsumerGroupHandler) func() error {
+	consumer := checks.Must(sarama.NewConsumerGroup([]string{checks.Bootstrap}, group, config))
 	leaving, stop := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() {
@@ -203,24 +193,21 @@ func join(config *sarama.Config, group, topic string, handler sarama.ConsumerGro
 	return func() error {
 		stop()
 		return <-done
-	}, nil
-}
-
-func (it *client) Committed(group, topic string, partition int) (int64, error) {
-	found, err := it.admin.ListConsumerGroupOffsets(group, map[string][]int32{topic: {int32(partition)}})
-	if err != nil {
-		return 0, err
 	}
-	return found.GetBlock(topic, int32(partition)).Offset, nil
 }
 
-func (it *client) Groups() ([]string, error) {
-	groups, err := it.admin.ListConsumerGroups()
+func (it *client) Committed(group, topic string, partition int) int64 {
+	found := checks.Must(it.admin.ListConsumerGroupOffsets(group, map[string][]int32{topic: {int32(partition)}}))
+	return found.GetBlock(topic, int32(partition)).Offset
+}
+
+func (it *client) Groups() []string {
+	groups := checks.Must(it.admin.ListConsumerGroups())
 	var found []string
 	for group := range groups {
 		found = append(found, group)
 	}
-	return found, err
+	return found
 }
 
 func (it *client) DeleteGroup(group string) error { return it.admin.DeleteConsumerGroup(group) }

@@ -49,27 +49,21 @@ func (it producer) End(commit bool) error {
 
 func (it producer) Close() { checks.Note(it.SyncProducer.Close()) }
 
-func (it *client) Follow(topic string, partition int, committed bool, read func(string)) (func(), error) {
+func (it *client) Follow(topic string, partition int, committed bool, read func(string)) func() {
 	config := *it.Config()
 	config.Consumer.Return.Errors = false
 	if committed {
 		config.Consumer.IsolationLevel = sarama.ReadCommitted
 	}
-	consumer, err := sarama.NewConsumer([]string{checks.Bootstrap}, &config)
-	if err != nil {
-		return nil, err
-	}
-	reader, err := consumer.ConsumePartition(topic, int32(partition), sarama.OffsetOldest)
-	if err != nil {
-		return nil, err
-	}
+	consumer := checks.Must(sarama.NewConsumer([]string{checks.Bootstrap}, &config))
+	reader := checks.Must(consumer.ConsumePartition(topic, int32(partition), sarama.OffsetOldest))
 	go func() {
 		for message := range reader.Messages() {
 			read(string(message.Value))
 		}
 		checks.Note(consumer.Close())
 	}()
-	return reader.AsyncClose, nil
+	return reader.AsyncClose
 }
 
 // Each partition is consumed in a goroutine of its own, and they take turns with the producer.
@@ -118,20 +112,17 @@ func (it *copier) copy(first *sarama.ConsumerMessage, claim sarama.ConsumerGroup
 	return nil
 }
 
-func (it *client) Copy(group, from, to string, copied func(string)) (func() error, error) {
-	producer, err := it.transactional(checks.Unique("copier"), time.Minute)
-	if err != nil {
-		return nil, err
-	}
+func (it *client) Copy(group, from, to string, copied func(string)) func() error {
+	producer := checks.Must(it.transactional(checks.Unique("copier"), time.Minute))
 	config := *it.Config()
 	config.Consumer.IsolationLevel = sarama.ReadCommitted
 	config.Consumer.Offsets.AutoCommit.Enable = false
 	config.Consumer.Group.Heartbeat.Interval = 500 * time.Millisecond
-	leave, err := join(&config, group, from, &copier{member: member{copied}, producer: producer, group: group, to: to})
+	leave := join(&config, group, from, &copier{member: member{copied}, producer: producer, group: group, to: to})
 	return func() error {
 		defer producer.Close()
 		return leave()
-	}, err
+	}
 }
 
 func (it *client) Code(err error) int {

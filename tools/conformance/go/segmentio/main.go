@@ -4,7 +4,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"time"
 
@@ -26,12 +25,9 @@ func main() {
 	checks.End()
 }
 
-func (it *client) Nodes() (int, error) {
-	found, err := it.Metadata(ctx, &kafka.MetadataRequest{})
-	if err != nil {
-		return 0, err
-	}
-	return len(found.Brokers), nil
+func (it *client) Nodes() int {
+	found := checks.Must(it.Metadata(ctx, &kafka.MetadataRequest{}))
+	return len(found.Brokers)
 }
 
 func (it *client) CreateTopic(topic string, partitions int, configs map[string]string) error {
@@ -63,32 +59,25 @@ func (it *client) AddPartitions(topic string, total int) error {
 	return answer.Errors[topic]
 }
 
-func (it *client) Topics() (map[string]int, error) {
-	answer, err := it.Metadata(ctx, &kafka.MetadataRequest{})
-	if err != nil {
-		return nil, err
-	}
+func (it *client) Topics() map[string]int {
+	answer := checks.Must(it.Metadata(ctx, &kafka.MetadataRequest{}))
 	found := map[string]int{}
 	for _, topic := range answer.Topics {
 		found[topic.Name] = len(topic.Partitions)
 	}
-	return found, nil
+	return found
 }
 
-func (it *client) TopicConfig(topic, name string) (string, error) {
+func (it *client) TopicConfig(topic, name string) string {
 	asked := kafka.DescribeConfigRequestResource{
 		ResourceType: kafka.ResourceTypeTopic, ResourceName: topic, ConfigNames: []string{name},
 	}
-	answer, err := it.DescribeConfigs(ctx,
-		&kafka.DescribeConfigsRequest{Resources: []kafka.DescribeConfigRequestResource{asked}})
-	if err != nil {
-		return "", err
-	}
+	answer := checks.Must(it.DescribeConfigs(ctx,
+		&kafka.DescribeConfigsRequest{Resources: []kafka.DescribeConfigRequestResource{asked}}))
 	resource := answer.Resources[0]
-	if resource.Error != nil || len(resource.ConfigEntries) != 1 {
-		return "", fmt.Errorf("%d entries: %w", len(resource.ConfigEntries), resource.Error)
-	}
-	return resource.ConfigEntries[0].ConfigValue, nil
+	checks.Succeed(resource.Error)
+	checks.Require(len(resource.ConfigEntries) == 1, "%d entries", len(resource.ConfigEntries))
+	return resource.ConfigEntries[0].ConfigValue
 }
 
 func (it *client) AlterTopicConfig(topic, name, value string) error {
@@ -129,50 +118,43 @@ func (it *client) Produce(topic string, partition int, records []checks.Record, 
 	return errors.Join(writer.WriteMessages(ctx, sent...), writer.Close())
 }
 
-func (it *client) Read(topic string, partition int, offset int64, count int) ([]checks.Record, error) {
+func (it *client) Read(topic string, partition int, offset int64, count int) []checks.Record {
 	reader := kafka.NewReader(kafka.ReaderConfig{
 		Brokers: []string{checks.Bootstrap}, Topic: topic, Partition: partition, MaxWait: time.Second,
 	})
 	defer reader.Close()
-	if err := reader.SetOffset(offset); err != nil {
-		return nil, err
-	}
+	checks.Succeed(reader.SetOffset(offset))
 	var found []checks.Record
 	for len(found) < count {
-		message, err := reader.ReadMessage(ctx)
-		if err != nil {
-			return nil, err
-		}
+		message := checks.Must(reader.ReadMessage(ctx))
 		one := checks.Record{Key: message.Key, Value: message.Value, Time: message.Time.UnixMilli()}
 		for _, header := range message.Headers {
 			one.Headers = append(one.Headers, checks.Header{Key: header.Key, Value: header.Value})
 		}
 		found = append(found, one)
 	}
-	return found, nil
+	return found
 }
 
-func (it *client) OffsetAt(topic string, partition int, at int64) (int64, error) {
+func (it *client) OffsetAt(topic string, partition int, at int64) int64 {
 	asked := kafka.OffsetRequest{Partition: partition, Timestamp: at}
-	answer, err := it.ListOffsets(ctx,
-		&kafka.ListOffsetsRequest{Topics: map[string][]kafka.OffsetRequest{topic: {asked}}})
-	if err != nil {
-		return 0, err
-	}
+	answer := checks.Must(it.ListOffsets(ctx,
+		&kafka.ListOffsetsRequest{Topics: map[string][]kafka.OffsetRequest{topic: {asked}}}))
 	found := answer.Topics[topic][0]
+	checks.Succeed(found.Error)
 	switch at {
 	case checks.Earliest:
-		return found.FirstOffset, found.Error
+		return found.FirstOffset
 	case checks.Latest:
-		return found.LastOffset, found.Error
+		return found.LastOffset
 	}
 	for offset := range found.Offsets {
-		return offset, found.Error
+		return offset
 	}
-	return -1, found.Error
+	return -1
 }
 
-func (it *client) Join(group, topic string, read func(string)) (func() error, error) {
+func (it *client) Join(group, topic string, read func(string)) func() error {
 	reader := kafka.NewReader(kafka.ReaderConfig{
 		Brokers: []string{checks.Bootstrap}, GroupID: group, Topic: topic, StartOffset: kafka.FirstOffset,
 		MaxWait: time.Second,
@@ -198,7 +180,7 @@ func (it *client) Join(group, topic string, read func(string)) (func() error, er
 		checks.Succeed(<-done)
 		it.settle(group, -1)
 		return nil
-	}, nil
+	}
 }
 
 // How many members each group is to have.
@@ -219,26 +201,22 @@ func (it *client) settle(group string, change int) {
 	})
 }
 
-func (it *client) Committed(group, topic string, partition int) (int64, error) {
-	answer, err := it.OffsetFetch(ctx,
-		&kafka.OffsetFetchRequest{GroupID: group, Topics: map[string][]int{topic: {partition}}})
-	if err != nil {
-		return 0, err
-	}
+func (it *client) Committed(group, topic string, partition int) int64 {
+	answer := checks.Must(it.OffsetFetch(ctx,
+		&kafka.OffsetFetchRequest{GroupID: group, Topics: map[string][]int{topic: {partition}}}))
 	found := answer.Topics[topic][0]
-	return found.CommittedOffset, errors.Join(answer.Error, found.Error)
+	checks.Succeed(errors.Join(answer.Error, found.Error))
+	return found.CommittedOffset
 }
 
-func (it *client) Groups() ([]string, error) {
-	answer, err := it.ListGroups(ctx, &kafka.ListGroupsRequest{})
-	if err != nil {
-		return nil, err
-	}
+func (it *client) Groups() []string {
+	answer := checks.Must(it.ListGroups(ctx, &kafka.ListGroupsRequest{}))
 	var found []string
 	for _, group := range answer.Groups {
 		found = append(found, group.GroupID)
 	}
-	return found, answer.Error
+	checks.Succeed(answer.Error)
+	return found
 }
 
 func (it *client) DeleteGroup(group string) error {
