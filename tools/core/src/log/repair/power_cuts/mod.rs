@@ -15,7 +15,8 @@ use std::path::{Path, PathBuf};
 
 use corelog_log::inspect::JOURNAL_FOLDER;
 use corelog_log::inspect::startup::QUARANTINE_DIR;
-use corelog_protocol::record::split_batches;
+use corelog_protocol::TransactionOutcome;
+use corelog_protocol::record::{BatchView, EndMarker, split_batches};
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{BLOCK, BufferPool, OpenMode, SimulatedDisk, Simulator, Storage};
 use tempfile::TempDir;
@@ -40,18 +41,13 @@ struct Scenario {
 }
 
 impl Scenario {
-    /// The repair must keep all batches but those with the numbers in `lost`. Returns what the
-    /// power cuts have left.
-    fn assert_survives_power_cuts(&self, lost: &[usize]) -> Vec<Files> {
+    /// The repair must keep all batches but those with the numbers in `lost`. Returns how every
+    /// repair has ended, and what the power cuts have left.
+    fn assert_survives_power_cuts(&self, lost: &[usize]) -> (Outcome, Vec<Files>) {
         let root = write_out(&self.files);
         let interrupted = self.repair_with_power_cuts(root.path());
         let expected = Outcome::of(root.path());
-        let served = expected
-            .files
-            .iter()
-            .filter(|it| has_extension(it.0, "log"));
-        let served = served.flat_map(|(_, log)| split_batches(log).map(Result::unwrap));
-        let served = Vec::from_iter(served.map(|it| it.bytes().to_vec()));
+        let served = Vec::from_iter(expected.batches().map(|it| it.bytes().to_vec()));
         for (number, batch) in self.batches.iter().enumerate() {
             let is_lost = lost.contains(&number);
             assert_eq!(served.contains(batch), !is_lost, "batch {number}");
@@ -76,7 +72,7 @@ impl Scenario {
             let steps = self.repair(root.path(), Disk::UNOBSERVED, when);
             assert_eq!(steps, 0, "not finished {when}");
         }
-        interrupted.into_keys().collect()
+        (expected, interrupted.into_keys().collect())
     }
 
     /// Repairs `root`, and returns how many steps that took.
@@ -103,6 +99,9 @@ impl Scenario {
         }
         let interrupted = RefCell::new(BTreeMap::new());
         let observer = |path: &Path, change: Change<'_>| {
+            // The broker appends to a transaction index, which would change it in quarantine too.
+            let is_linked = matches!(change, Change::LinkedAs(_));
+            assert!(!(is_linked && has_extension(path, "txnindex")));
             let (real, mut interrupted) = (read_in(root), interrupted.borrow_mut());
             for simulator in simulators.borrow_mut().iter_mut() {
                 let (disk, seed) = (simulator.disk(), simulator.seed());
@@ -152,6 +151,17 @@ struct Outcome {
 }
 
 impl Outcome {
+    fn batches(&self) -> impl Iterator<Item = BatchView<'_>> {
+        let logs = self.files.iter().filter(|it| has_extension(it.0, "log"));
+        logs.flat_map(|(_, log)| split_batches(log).map(Result::unwrap))
+    }
+
+    /// The producer and the outcome of each end marker.
+    fn markers(&self) -> Vec<(i64, TransactionOutcome)> {
+        let markers = self.batches().filter_map(|it| EndMarker::of(&it));
+        Vec::from_iter(markers.map(|it| (it.producer_id.get(), it.outcome)))
+    }
+
     /// Also checks that the offset indexes that are there are right.
     fn of(root: &Path) -> Outcome {
         let LogPath::Data(data) = LogPath::find(root).unwrap() else {

@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use corelog_log::LogConfig;
 use corelog_log::inspect::startup::EPOCH_CHECKPOINT;
 use corelog_log::testing::rig::{EPOCH, small_options, start, start_any, storage, synced};
+use corelog_log::{LOST_OFFSETS, LogConfig};
 use corelog_protocol::TransactionOutcome::{self, Abort, Commit};
 use corelog_protocol::record::{BatchBuilder, EndMarker, ProducerStamp, patch_base_offset};
 use corelog_protocol::{Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
@@ -210,7 +210,7 @@ fn a_repair_that_takes_a_segment_out_may_be_interrupted() {
     let mut scenario = Scenario::closed(&PLAIN);
     let (log, _) = scenario.find(4);
     scenario.file(4, "log").fill(0xee);
-    for left in scenario.assert_survives_power_cuts(&[4, 5, 6, 7]) {
+    for left in scenario.assert_survives_power_cuts(&[4, 5, 6, 7]).1 {
         // The log is the last to go: until then a repair finds it.
         let has_files = left.keys().any(|it| it.with_extension("log") == log);
         assert_eq!(left.contains_key(&log), has_files);
@@ -230,7 +230,8 @@ fn a_repair_of_indexes_and_checksums_may_be_interrupted() {
 fn a_repair_that_restores_an_abort_marker_may_be_interrupted() {
     let mut scenario = Scenario::closed(&TRANSACTIONS);
     scenario.flip(5, 70);
-    scenario.assert_survives_power_cuts(&[5]);
+    let (repaired, _) = scenario.assert_survives_power_cuts(&[5]);
+    assert_eq!(repaired.markers()[..2], [(1, Abort), (2, Commit)]);
 }
 
 #[test]
@@ -239,7 +240,9 @@ fn a_repair_after_one_that_listed_no_lost_offsets_may_be_interrupted() {
     let earlier = "quarantine/topic-0-1700000000000/00000000000000000000.index";
     scenario.files.insert(earlier.into(), Vec::new());
     scenario.flip(5, 500);
-    scenario.assert_survives_power_cuts(&[5]);
+    let (repaired, _) = scenario.assert_survives_power_cuts(&[5]);
+    // A list would hide the gaps of the earlier repair.
+    assert!(!repaired.files.keys().any(|it| it.ends_with(LOST_OFFSETS)));
 }
 
 #[test]
@@ -256,7 +259,8 @@ fn a_repair_that_ends_transactions_may_be_interrupted() {
     scenario.cut_inside(13);
     scenario.accept = true;
     // Only the checkpoint and the old transaction index show that producer 2 has committed.
-    scenario.assert_survives_power_cuts(&[13, 14, 15, 16]);
+    let (repaired, _) = scenario.assert_survives_power_cuts(&[13, 14, 15, 16]);
+    assert_eq!(repaired.markers()[3..], [(1, Abort), (2, Commit)]);
 }
 
 #[test]
