@@ -10,7 +10,7 @@ use corelog_log::inspect::{BLOCK, GROUP_HEADER_BYTES, JournalGroup};
 use corelog_protocol::Compression;
 use corelog_protocol::record::split_batches;
 
-use crate::harness::{Running, TestBroker};
+use crate::harness::{Running, TestBroker, corelog};
 use crate::log_directory;
 use crate::log_directory::{
     batch, batches, flip, positions, segment, verify, write_partition, write_segment,
@@ -470,6 +470,35 @@ fn a_directory_in_use_is_rejected() {
     let (code, message) = repair(dir.path(), &["--apply"]);
     assert_eq!(code, 1);
     assert!(message.contains("is in use by process"), "{message}");
+}
+
+/// As Kafka's, the partition would be changed without regard to the journal and the checkpoint.
+#[test]
+fn a_brokers_partition_is_known_by_any_path() {
+    let (dir, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut broker = TestBroker::start(dir.path());
+    broker.run(&["topic", "create", "events", "--partitions", "1"]);
+    produce(&broker, 0..100);
+    broker.stop();
+    let partition = dir.path().canonicalize().unwrap().join("data/events-0");
+    let log = fs::File::options().write(true).open(segment(&partition, 0));
+    log.unwrap().set_len(70).unwrap();
+    let before = files_below(&partition);
+    let expected = repair(&partition, &["--apply"]);
+    assert!(expected.1.contains("Nothing was changed."), "{expected:?}");
+
+    let link = elsewhere.path().join("link");
+    std::os::unix::fs::symlink(&partition, &link).unwrap();
+    assert_eq!(repair(&link, &["--apply"]), expected);
+    let mut inside = corelog(&["log", "repair", ".", "--apply"]);
+    let inside = inside.current_dir(&partition).output().unwrap();
+    assert_eq!(String::from_utf8(inside.stdout).unwrap(), expected.1);
+    let (code, message) = repair(&dir.path().join("data"), &["--apply"]);
+    assert!(
+        code != 0 && message.contains("give their data directory"),
+        "{message}"
+    );
+    assert_eq!(files_below(&partition), before);
 }
 
 /// The journal loses a group that was flushed, so the partition is suspect. The broker names the

@@ -104,10 +104,28 @@ pub fn accept_loss(data_dir: &Path, partition: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// A directory's name says which partition it holds, and `.` or a link may hide that name.
+fn named(path: &Path) -> PathBuf {
+    let may_hide = path.file_name().is_none() || root_of(path).is_some();
+    match path.canonicalize() {
+        Ok(real) if may_hide && real.file_name() != path.file_name() => real,
+        _ => path.to_owned(),
+    }
+}
+
 /// Also returns the data directory.
 fn repair(arguments: &RepairArguments, disk: Disk<'_>) -> anyhow::Result<(PathBuf, Report)> {
-    let (root, journal, mut directories) = match LogPath::find(&arguments.path)? {
-        LogPath::Data(data) => (data.root, data.journal, data.partitions),
+    let (root, journal, mut directories) = match LogPath::find(&named(&arguments.path))? {
+        LogPath::Data(data) => {
+            // They would be repaired as Kafka's: without the broker's lock, journals and checkpoints.
+            if !data.root.join(JOURNAL_FOLDER).is_dir()
+                && data.partitions.iter().any(|it| root_of(&it.path).is_some())
+            {
+                let problem = "holds a broker's partitions: give their data directory";
+                return Err(NotALog::new(&arguments.path, problem).into());
+            }
+            (data.root, data.journal, data.partitions)
+        }
         LogPath::Partition(folder) => match root_of(&folder.path) {
             Some(root) => match LogPath::find(&root)? {
                 LogPath::Data(data) => (data.root, data.journal, vec![folder]),
