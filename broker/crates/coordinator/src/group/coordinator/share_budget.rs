@@ -10,12 +10,14 @@
 
 use std::time::Duration;
 
+use corelog_metadata::topic_name::check_name;
 use corelog_protocol::ErrorCode;
 use corelog_types::TopicPartition;
 
 use super::OffsetAndMetadata;
 use super::group::{Group, GroupContext, Members};
-use crate::group::consumer::Topics;
+use super::share::config_of;
+use super::share_starts::is_latest;
 use crate::group::share::{ShareCommand, ShareError, ShareHeartbeat, ShareResponse, StateMetadata};
 use crate::share::{RUNS_BYTES_GUARANTEED, RUNS_BYTES_MAX, reserved_bytes_of_text};
 
@@ -41,7 +43,7 @@ impl Group {
         command: ShareCommand,
         scope: &mut GroupContext<'_>,
     ) -> Result<ShareResponse, ShareError> {
-        let growth = self.share_state_growth(&command, scope.context.topics);
+        let growth = self.share_state_growth(&command, scope);
         let free = check_memory(&command, growth, scope)?;
         let is_heartbeat = matches!(command, ShareCommand::Heartbeat(_));
         let result = self.handle_share(command, free, scope);
@@ -75,7 +77,8 @@ impl Group {
 
     /// The most by which the command raises [`Group::share_state_bytes`]. A subscription counts with
     /// the start offsets that follow it, so that it is refused before the member joins.
-    fn share_state_growth(&self, command: &ShareCommand, topics: &Topics) -> isize {
+    fn share_state_growth(&self, command: &ShareCommand, scope: &GroupContext<'_>) -> isize {
+        let topics = scope.context.topics;
         let mut bytes = match &self.members {
             Members::Share(_) => 0,
             Members::None if self.offsets.is_empty() => GROUP_BYTES,
@@ -97,8 +100,13 @@ impl Group {
             ShareCommand::Heartbeat(it) if it.member_epoch != ShareHeartbeat::LEAVE => {
                 let names = it.subscribed_topic_names.iter().flatten();
                 let new = names.filter(|name| !self.offsets.has_topic(name));
-                for topic in new.filter_map(|name| topics.get(name)) {
-                    bytes += TOPIC_BYTES + topic.partitions as usize * PARTITION_BYTES;
+                for name in new {
+                    let partitions = match topics.get(name) {
+                        Some(topic) => topic.partitions as usize,
+                        None if check_name(name).is_ok() && is_latest(&config_of(scope)) => 1,
+                        None => continue,
+                    };
+                    bytes += TOPIC_BYTES + partitions * PARTITION_BYTES;
                 }
             }
             ShareCommand::Load(load) => add(load.partition),

@@ -87,6 +87,12 @@ fn names_are_limited_and_deleted_with_the_group_or_its_setting() {
         share_memory_bytes: 64 << 10,
         ..CoordinatorConfig::default()
     });
+    // The heartbeat itself is refused, so the member does not join.
+    let too_many = fixture.share(ShareCommand::Heartbeat(ShareHeartbeat {
+        subscribed_topic_names: Some((0..100).map(|it| it.to_string()).collect()),
+        ..heartbeat("a", 0)
+    }));
+    assert_eq!(too_many, Err(GroupMaxSizeReached));
     let refusal = (0..100).find_map(|it| fixture.subscribe(&[&it.to_string()]).err());
     assert_eq!(refusal, Some(GroupMaxSizeReached));
     assert!(fixture.state_bytes() <= 64 << 10);
