@@ -219,14 +219,14 @@ impl Plan {
     }
 
     /// For [`super::following`].
-    pub(super) fn following() -> Self {
+    pub(super) fn following(has_relays: bool) -> Self {
         Self {
             nodes: pick(&[3, 3, 4]),
             shard_counts: &[1],
             length: Duration::from_secs(1),
             pace: 10,
             has_one_voter: true,
-            has_relays: once_in(6),
+            has_relays,
             has_secret: false,
             session_ms: 40,
             lag_ms: pick(&[40, 40, 150]),

@@ -85,7 +85,9 @@ fn bugs_planted_in_leaders_and_followers_are_found() {
 }
 
 fn run(seed: u64) -> Result<RunReport, String> {
-    runner::simulate(seed, Plan::following, |cluster| {
+    // Relays flip bits. They are slow, but one of the default seeds has them.
+    let plan = || Plan::following(seed % 6 == 1);
+    runner::simulate(seed, plan, |cluster| {
         cluster.overrides.set(Some(Overrides {
             first_epoch: ProducerEpoch::ZERO,
             group_session_timeout: Duration::from_secs(1),
