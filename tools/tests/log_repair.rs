@@ -499,6 +499,19 @@ fn a_brokers_partition_is_known_by_any_path() {
         "{message}"
     );
     assert_eq!(files_below(&partition), before);
+
+    // The partition is on another disk.
+    let moved = elsewhere.path().join("moved");
+    fs::rename(&partition, &moved).unwrap();
+    std::os::unix::fs::symlink(&moved, &partition).unwrap();
+    assert_eq!(repair(&partition, &["--apply"]), expected);
+    assert_eq!(files_below(&moved), before);
+
+    let (file, aside) = (segment(&partition, 0), elsewhere.path().join("aside"));
+    fs::rename(&file, &aside).unwrap();
+    std::os::unix::fs::symlink(&aside, &file).unwrap();
+    let findings = verify(dir.path()).1["findings"].to_string();
+    assert!(findings.contains("does not follow this link"), "{findings}");
 }
 
 /// The journal loses a group that was flushed, so the partition is suspect. The broker names the

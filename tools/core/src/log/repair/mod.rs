@@ -106,10 +106,13 @@ pub fn accept_loss(data_dir: &Path, partition: &str) -> anyhow::Result<()> {
 
 /// A directory's name says which partition it holds, and `.` or a link may hide that name.
 fn named(path: &Path) -> PathBuf {
-    let may_hide = path.file_name().is_none() || root_of(path).is_some();
-    match path.canonicalize() {
-        Ok(real) if may_hide && real.file_name() != path.file_name() => real,
-        _ => path.to_owned(),
+    let Ok(real) = path.canonicalize() else {
+        return path.to_owned();
+    };
+    let is_link_to_ours = root_above(path).is_none() && root_above(&real).is_some();
+    match path.file_name() {
+        Some(name) if !is_link_to_ours || real.ends_with(name) => path.to_owned(),
+        _ => real,
     }
 }
 
@@ -198,14 +201,20 @@ fn transaction_state(root: &Path) -> anyhow::Result<Vec<PartitionDirectory>> {
     Ok(data.partitions)
 }
 
-/// The Corelog data directory that contains a partition directory.
+/// The Corelog data directory that contains a partition directory. Links may lead into it, or out
+/// of it to another disk.
 fn root_of(partition: &Path) -> Option<PathBuf> {
-    let partition = partition.canonicalize().ok()?;
+    root_above(partition).or_else(|| root_above(&partition.canonicalize().ok()?))
+}
+
+/// As [`root_of`], by the names in the path alone.
+fn root_above(partition: &Path) -> Option<PathBuf> {
+    let partition = std::path::absolute(partition).ok()?;
+    partition.file_name()?;
     let data = partition.parent()?;
     let root = data.parent()?;
-    let is_ours = data.file_name().is_some_and(|name| name == DATA_FOLDER)
-        && root.join(JOURNAL_FOLDER).is_dir();
-    is_ours.then(|| root.to_owned())
+    let is_ours = data.ends_with(DATA_FOLDER) && root.join(JOURNAL_FOLDER).is_dir();
+    root.canonicalize().ok().filter(|_| is_ours)
 }
 
 pub(super) fn segments_of(dir: &PartitionDirectory) -> String {

@@ -207,6 +207,11 @@ impl Verify<'_> {
         let assignment = assignment.flatten();
         let mut owners: BTreeMap<TopicPartition, &PartitionDirectory> = BTreeMap::new();
         for partition in &dir.partitions {
+            let paths = partition.segments.iter().map(|it| &it.path);
+            for link in paths.filter(|it| is_ours && it.is_symlink()) {
+                let what = "a broker does not follow this link: put a copy of its file here";
+                self.findings.add(Finding::damage(link, what));
+            }
             let owner = self.owner(partition, is_ours);
             if let Some(owner) = owner
                 && let Some(other) = owners.insert(owner, partition)
