@@ -4,10 +4,11 @@
 mod producers;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use corelog_client::{ClientConfig, Consumer, ConsumerRecord};
 use corelog_testbed::leftovers;
 use corelog_testbed::security::client_config;
@@ -91,6 +92,10 @@ impl Run {
             cluster.wait_until_in_sync().await?;
         }
         join(producing).await?;
+        ensure!(
+            self.acknowledged.load(Ordering::Relaxed) > 0,
+            "no record was acknowledged, so nothing was verified"
+        );
         if let Some(cluster) = &rig.cluster {
             cluster.wait_until_tiered(&self.plan.topic).await?;
         }
