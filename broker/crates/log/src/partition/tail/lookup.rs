@@ -43,7 +43,7 @@ impl Tail {
     }
 
     /// Like `Tail::chunk_at`. The hinted chunk may have ended at `cursor`.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn chunk_near(&self, hint: TailHint, cursor: u64) -> Option<usize> {
         let hinted = hint.chunk.wrapping_sub(self.evicted.chunk);
         let holds = |index: &usize| {
