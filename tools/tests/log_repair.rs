@@ -505,7 +505,7 @@ fn a_brokers_partition_is_known_by_any_path() {
     fs::rename(&partition, &moved).unwrap();
     std::os::unix::fs::symlink(&moved, &partition).unwrap();
     assert_eq!(repair(&partition, &["--apply"]), expected);
-    assert_eq!(files_below(&moved), before);
+    assert_eq!(files_below(&partition), before);
 
     let (file, aside) = (segment(&partition, 0), elsewhere.path().join("aside"));
     fs::rename(&file, &aside).unwrap();
