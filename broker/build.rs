@@ -1,4 +1,4 @@
-//! Adds the commit to `--version`, as in `0.1.0 (b8d87f6a1c2d 2026-12-21)`, or `b8d87f6a1c2d-dirty`
+//! Adds the commit to `--version`, as in `0.1.6 (b8d87f6a1c2d 2026-12-21)`, or `b8d87f6a1c2d-dirty`
 //! if the sources have uncommitted changes.
 //!
 //! The load test and the command line symlink to this file. Without git, or in a source archive,

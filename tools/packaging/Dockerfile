@@ -1,4 +1,4 @@
-# From the top of the checkout: docker build --file tools/packaging/Dockerfile --tag corelog:0.1.0 .
+# From the top of the checkout: docker build --file tools/packaging/Dockerfile --tag corelog:0.1.6 .
 # How to run it: broker/docs/containers.md
 FROM docker.io/library/rust:1-slim-trixie AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends g++ make python3

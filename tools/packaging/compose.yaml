@@ -10,7 +10,7 @@
 name: corelog
 
 x-broker: &broker
-  image: corelog:0.1.0
+  image: corelog:0.1.6
   restart: unless-stopped
   stop_grace_period: 5m
   read_only: true

@@ -152,7 +152,7 @@ def plays(file: Path, image: str) -> bool:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("image", help="such as corelog:0.1.0")
+    parser.add_argument("image", help="such as corelog:0.1.6")
     parser.add_argument("files", type=Path, nargs="+")
     options = parser.parse_args()
     results = [plays(file, options.image) for file in options.files]

@@ -85,7 +85,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: broker
-          image: corelog:0.1.0
+          image: corelog:0.1.6
           env:
             - name: POD_NAMESPACE
               valueFrom:
@@ -163,7 +163,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: rollout
-          image: corelog:0.1.0
+          image: corelog:0.1.6
           command: [corelog-rollout, corelog]
           resources:
             requests: {cpu: 20m}

@@ -1,5 +1,5 @@
 # See broker/docs/kubernetes.md. Objects are named after the release.
-image: corelog:0.1.0
+image: corelog:0.1.6
 imagePullSecrets: []
 # Before it lowers this number, `helm upgrade` moves the last brokers' replicas to the others.
 # 0 stops all brokers and moves nothing, so return from 0 to the earlier number.

@@ -1,6 +1,6 @@
 # A compose file for apache/kafka, with only `image` changed.
 x-broker: &broker
-  image: corelog:0.1.0
+  image: corelog:0.1.6
 
 x-settings: &settings
   CLUSTER_ID: bWFkZS1mb3ItdGhlLXBsYQ
