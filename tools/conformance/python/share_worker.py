@@ -1,4 +1,4 @@
-"""librdkafka's share consumer as a worker of `share_groups/ledger.py`. It takes the acknowledgement mode."""
+"""librdkafka's share consumer as a worker of `rig/share_ledger.py`. It takes the acknowledgement mode."""
 
 import sys
 import time

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from cluster import Cluster
 from launcher import Command, Failed, Process, until
-from ledger import Ledger
+from rig.share_ledger import Ledger
 
 GROUP, DEAD_LETTERS = "workers", "dlq.jobs"
 # All workers share the narrow topic's partition. Each has several of the wide topic's.

@@ -1,4 +1,4 @@
-// franz-go's share consumer as a worker of share_groups/ledger.py. It takes the acquire mode.
+// franz-go's share consumer as a worker of rig/share_ledger.py. It takes the acquire mode.
 package main
 
 import (
