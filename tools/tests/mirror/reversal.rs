@@ -220,3 +220,32 @@ fn a_topic_is_copied_anew_if_its_earlier_records_may_differ() {
         .iter()
         .for_each(|it| primary.until_copied(&standby, it));
 }
+
+/// Each cluster is the other's standby, so the reversed cluster's copier has origins that still count.
+#[test]
+fn a_reversal_keeps_following_what_was_copied_for_other_topics() {
+    let (east, west) = (Site::with_topics(&["east"]), Site::with_topics(&["west"]));
+    for site in [&east, &west] {
+        site.run("acl mode enforce");
+    }
+    let copier = west.mirror(&east, "--topic east");
+    west.until_copied(&east, "east");
+    drop(copier);
+
+    let limit = "config get --group workers share.delivery.count.limit";
+    west.run("group reset-offsets workers --share --topic west --to-earliest --execute");
+    west.run("config set --group workers share.delivery.count.limit=3");
+    west.run("acl add User:contractor read topic west");
+    let copier = east.mirror(&west, "--topic west");
+    east.until(limit, 0, "3");
+    east.until("acl list", 0, "contractor");
+    drop(copier);
+
+    west.run("mirror failover --all --yes");
+    reverse(&east, &west, "saved");
+    west.run("config set --group workers share.delivery.count.limit=7");
+    west.run("acl remove User:contractor read topic west");
+    let _copier = east.mirror(&west, "");
+    east.until(limit, 0, "7");
+    until(|| !east.run("acl list").contains("contractor"));
+}

@@ -112,11 +112,19 @@ pub(super) async fn run(arguments: &ReverseArguments, global: &Global) -> anyhow
                 groups::set_back(admin, &plans).await
             })
             .await?;
+            let is_following = admin.mirrors().await?.iter().any(|it| {
+                it.promoted_epoch.is_none()
+                    && it.source_cluster_id == source.cluster_id()
+                    && plans.iter().all(|plan| plan.id != it.id)
+            });
             state.refresh().await?;
-            let mut changes =
-                state
-                    .get()
-                    .reverse_origins(cluster_id, standby, source.cluster_id(), &kept);
+            let mut changes = state.get().reverse_origins(
+                cluster_id,
+                standby,
+                source.cluster_id(),
+                &kept,
+                is_following,
+            );
             for (plan, starts) in plans.iter().zip(&share_starts) {
                 changes.push(State::forget_promotion(source.cluster_id(), &plan.name));
                 changes.extend(state.get().reverse_topic(

@@ -33,12 +33,16 @@ impl State {
 
     /// Counts the ACLs and group settings that the standby has copied from here as copied from there,
     /// so that its later changes are followed. The `kept` ACLs stay this cluster's own.
+    ///
+    /// If this cluster `is_following` the standby for other topics, what it has copied from there still
+    /// counts. Otherwise that dates from before it took over, and is forgotten.
     pub fn reverse_origins(
         &self,
         cluster_id: &str,
         standby: &Self,
         standby_id: &str,
         kept: &[Acl],
+        is_following: bool,
     ) -> Vec<Change> {
         let acl_key = |acl: &Acl| Key::Acl(standby_id.to_owned(), acl.clone());
         let group_key = |group: &String| Key::GroupSettings(standby_id.to_owned(), group.clone());
@@ -51,16 +55,19 @@ impl State {
             .flat_map(|it| it.keys());
         changes.extend(
             earlier
-                .filter(|it| !shared.contains(it))
+                .filter(|it| !shared.contains(it) && (!is_following || kept.contains(it)))
                 .map(|it| acl_key(it).delete()),
         );
         changes.extend(shared.iter().map(|it| acl_key(it).set(&AclOrigin::Copied)));
         let earlier = self.group_settings.keys().filter(|it| it.0 == standby_id);
-        changes.extend(earlier.map(|it| group_key(&it.1).delete()));
+        let mut followed = Vec::from_iter(earlier.map(|it| &it.1));
+        if !is_following {
+            changes.extend(followed.drain(..).map(|it| group_key(it).delete()));
+        }
         let shared = standby
             .group_settings
             .iter()
-            .filter(|it| it.0.0 == cluster_id);
+            .filter(|((source, group), _)| source == cluster_id && !followed.contains(&group));
         changes.extend(shared.map(|(key, settings)| group_key(&key.1).set(settings)));
         changes
     }
