@@ -51,7 +51,8 @@ pub struct SharePartitionOffset {
     /// No record below this offset will be delivered again.
     pub start_offset: Offset,
     /// How many records the group has yet to finish. `None` if the partition's leader did not
-    /// respond, or the group's state is unreadable.
+    /// respond, if the group's start in a partition that was offline awaits a member's heartbeat, or
+    /// if the group's state is unreadable.
     pub lag: Option<u64>,
 }
 

@@ -163,8 +163,10 @@ async fn share_progress_of(
             .iter()
             .find(|it| it.committed.is_some() && it.lag.is_none())?;
         Some(anyhow!(
-            "group {}: the lag of {}-{} is not known: its leader does not respond, or the group's \
-             state is unreadable and needs `corelog group reset-offsets`",
+            "group {}: the lag of {}-{} is not known: its leader does not respond, or it was offline \
+             when the group subscribed and awaits a member's heartbeat. If that lasts while the leader \
+             serves and a member runs, the group's state is unreadable, and needs \
+             `corelog group reset-offsets`",
             group.group,
             without_lag.topic,
             without_lag.partition
