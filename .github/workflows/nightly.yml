@@ -28,7 +28,7 @@ jobs:
       - name: Install what the suites need, because a skip fails the run
         run: |
           sudo apt-get update
-          sudo apt-get install --yes kcat lintian musl-tools nftables valgrind \
+          sudo apt-get install --yes kcat lintian musl-tools nftables prometheus valgrind \
             gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user
           rustup toolchain install
           rustup target add x86_64-unknown-linux-musl aarch64-unknown-linux-gnu aarch64-apple-darwin x86_64-pc-windows-msvc

@@ -2,12 +2,12 @@
 
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from subprocess import PIPE
 from typing import NamedTuple
 
-from launcher import Failed, Process, run, until
+from launcher import Command, Failed, Process, run, until
 from rig import ROOT
 from rig.cluster import Corelog
 
@@ -25,17 +25,25 @@ class Counts(NamedTuple):
     aborts: int
 
 
+def java_command(program: str, folder: Path, jars: Path, settings: Sequence[str] = ()) -> Command:
+    """Compiles the program in the folder. All its clients get the settings."""
+    classes, source = folder / f"{program}.classes", SOURCES / f"{program}.java"
+    run(["javac", "-proc:none", "-d", classes, "-cp", f"{jars}/*", "-sourcepath", SOURCES, source], COMPILE_S)
+    return [
+        "java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData",
+        "-Dorg.slf4j.simpleLogger.showDateTime=true", "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS",
+        *(f"-Dclient.{it}" for it in settings), "-cp", f"{classes}:{jars}/*", program,
+    ]
+
+
 class JavaLoad:
-    def __init__(self, program: str, cluster: Corelog, jars: Path, *arguments: str) -> None:
-        classes, source = cluster.folder / f"{program}.classes", SOURCES / f"{program}.java"
-        run(["javac", "-proc:none", "-d", classes, "-cp", f"{jars}/*", "-sourcepath", SOURCES, source], COMPILE_S)
-        command = [
-            "java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData",
-            "-Dorg.slf4j.simpleLogger.showDateTime=true", "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS",
-            "-cp", f"{classes}:{jars}/*", program, cluster.bootstrap(), *arguments,
-        ]
+    def __init__(self, program: str, cluster: Corelog, jars: Path, *arguments: str, settings: Sequence[str] = ()) -> None:
+        command = [*java_command(program, cluster.folder, jars, settings), cluster.bootstrap(), *arguments]
         log, name = cluster.folder / f"{program}.log", f"{program}.java"
         self._process = cluster.enter_context(Process(command, log, name=name, stdin=PIPE, stdout=PIPE))
+
+    def logged(self) -> str:
+        return self._process.logged()
 
     def counts(self) -> Counts:
         self._process.write_line("")
@@ -49,9 +57,9 @@ class JavaLoad:
         begun = self.counts().sent + 1
         until(f"{self._process.name} has made progress", lambda: self.counts().copied > begun, PROGRESS_S, 0.2)
 
-    def finish(self) -> str:
+    def finish(self, timeout: float = 2 * PROGRESS_S) -> str:
         try:
-            report = self._process.communicate(timeout=2 * PROGRESS_S)[0].decode()
+            report = self._process.communicate(timeout=timeout)[0].decode()
         except subprocess.TimeoutExpired:
             raise Failed("the output cannot be read to its end") from None
         if self._process.returncode:

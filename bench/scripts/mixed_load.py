@@ -1,141 +1,183 @@
-"""A light load of librdkafka that times every acknowledgement: of records, transactions and offset commits."""
+"""A light load that times every acknowledgement: of records, transactions and offset commits."""
 
-import random
+import json
 import time
 from collections import Counter
-from collections.abc import Callable
 from functools import partial
+from itertools import count
 from queue import SimpleQueue
+from subprocess import PIPE
 from threading import Event
 from typing import NamedTuple
 
-from confluent_kafka import Consumer, KafkaError, Message, Producer
-from launcher import START, Failed, until
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
+from launcher import START, Failed, Process, until
+from mixed_topics import KEYS, NATIVE, TOPICS, TRANSACTIONAL, Reader, Topic
 from rig.background import Background
 from rig.cluster import Corelog
 from timelines import Span
 
-KEYS = 1000
 OFFSET_COMMIT_S = 1
-WARM_UP_ROUNDS = 3
-# Segments roll and expire within minutes, so that an hour ends in a steady state.
-EXPIRING = ("segment.bytes=4194304", "retention.ms=120000")
-
-
-class Topic(NamedTuple):
-    """Its producer sends `records` with random keys in each round, whether or not earlier ones are acknowledged."""
-
-    name: str
-    partitions: int
-    rounds_per_s: float
-    records: int
-    value_bytes: int
-    settings: tuple[str, ...] = EXPIRING
-
-
-COMPACTED = Topic("compacted", 3, 1, 10, 4000, ("cleanup.policy=compact", "segment.bytes=1048576"))
-TRANSACTIONAL = Topic("transactional", 3, 0.5, 6, 12_000)
-TOPICS = (
-    Topic("sync", 12, 6, 4, 16_000),
-    Topic("written", 12, 3, 8, 16_000, (*EXPIRING, "durability=written")),
-    Topic("large", 3, 1, 1, 650_000),
-    Topic("lone", 3, 3, 1, 100),
-    COMPACTED,
-    TRANSACTIONAL,
-)
+ROUNDS_PER_ABORT = 5
 
 
 class Acknowledgement(NamedTuple):
     span: Span
     of: str
+    is_record: bool = True
 
 
 class MixedLoad:
-    """Each topic has a producer, and one consumer of a group reads them all."""
+    """Each topic has a producer. A group of librdkafka and one of the Rust client read them all."""
 
-    def __init__(self, cluster: Corelog, producers: Background, consumers: Background) -> None:
-        """Returns once the clients have found their leaders and coordinators, which is not timed."""
+    def __init__(self, cluster: Corelog, settings: dict[str, str], producers: Background, consumers: Background) -> None:
+        """`settings` are librdkafka's."""
         self.acknowledgements: SimpleQueue[Acknowledgement] = SimpleQueue()
-        self._servers = cluster.bootstrap()
-        self._producers, self._consumers = producers, consumers
-        self._produced: Counter[str] = Counter()
-        self._consumed: Counter[str | None] = Counter()
+        # Those from which an application recovers, with their times.
+        self.errors: list[tuple[Span, str]] = []
+        # Only committed transactions count.
+        self.sent: Counter[str] = Counter()
+        self._cluster, self._producers, self._consumers = cluster, producers, consumers
+        self._settings = {"bootstrap.servers": cluster.bootstrap(), "log_level": 2, **settings}
+        self._readers = [Reader("librdkafka's group", TOPICS, self.sent, is_member=True)]
         for topic in TOPICS:
-            cluster.corelog.create_topic(topic.name, topic.partitions, 3, *topic.settings)
+            cluster.corelog.create_topic(topic.name, topic.partitions, topic.replicas, *topic.settings)
         cluster.wait_until_in_sync()
         for topic in TOPICS:
-            producers.start(partial(self._produce, topic))
-        consumers.start(self._consume)
-        self._await("all topics are consumed", lambda it: self._consumed[it.name] >= WARM_UP_ROUNDS * it.records)
+            self._producers.start(partial(self._produce_natively if topic == NATIVE else self._produce, topic))
+        consumers.start(partial(self._consume, self._readers[0]))
+        self.add_reader(Reader("the Rust client's group", TOPICS, self.sent, is_member=True), cluster, "--group=rust")
 
-    def finish(self) -> None:
-        """Stops the producers, and waits for the consumer."""
+    def add_reader(self, reader: Reader, cluster: Corelog, *flags: str) -> None:
+        def end(stopping: Event) -> None:
+            stopping.wait()
+            consumer.kill()
+
+        self._readers.append(reader)
+        consumer = reader.consume(cluster, *flags)
+        self._consumers.start(lambda _: reader.take_output(consumer))
+        self._consumers.start(end)
+
+    def wait_for_progress(self) -> None:
+        """Returns when all readers have a record of each partition that was sent after this call."""
+        self._await_readers(self.sent + Counter({it.name: it.partitions for it in TOPICS}))
+
+    def read_again(self, *topics: Topic) -> str:
+        """From the partitions' starts."""
+        self._await_readers(sent := self.sent.copy())
+        reader = Reader("a new consumer", topics, self.sent, is_late=True)
+        with reader.consume(self._cluster, "--exit-at-end") as consumer:
+            reader.take_output(consumer)
+        if not reader.has_read(sent):
+            raise Failed(f"{reader.name} misses the last records of a partition")
+        return f"{reader.name} has read {reader.compared:,} records"
+
+    def finish(self) -> str:
         self._producers.stop()
-        self._await(
-            "the consumer has as many records as were acknowledged",
-            lambda it: it == COMPACTED or self._consumed[it.name] == self._produced[it.name],
-        )
+        again = self.read_again(*TOPICS)
+        compared = ", ".join(f"{it.name} {it.compared:,}" for it in self._readers)
+        return f"of {self.sent.total():,} records {again}, {compared}"
 
     def raise_errors(self) -> None:
         self._producers.raise_errors()
         self._consumers.raise_errors()
 
-    def _await(self, what: str, holds: Callable[[Topic], bool]) -> None:
-        def holds_for_all() -> bool:
+    def _await_readers(self, counts: Counter[str]) -> None:
+        def has_read(reader: Reader) -> bool:
             self.raise_errors()
-            return all(map(holds, TOPICS))
+            return reader.has_read(counts)
 
-        until(what, holds_for_all)
+        for reader in self._readers:
+            until(f"{reader.name} has all records", partial(has_read, reader))
 
-    def _acknowledged(self, what: str, began: float) -> None:
-        self.acknowledgements.put(Acknowledgement(Span.since(began), what))
+    def _acknowledged(self, what: str, began: float, *, is_record: bool = True) -> None:
+        self.acknowledgements.put(Acknowledgement(Span.since(began), what, is_record))
 
     def _produce(self, topic: Topic, stopping: Event) -> None:
         def delivered(began: float, error: KafkaError | None, message: Message) -> None:
-            if error:
+            # A transaction's commit reports its errors.
+            if error and topic != TRANSACTIONAL:
                 raise Failed(f"the producer of {topic.name} reports {error}")
-            self._produced[topic.name] += 1
             self._acknowledged(f"{topic.name}-{message.partition()}", began)
 
         producer = Producer({
-            "bootstrap.servers": self._servers, "enable.idempotence": True, "enable.sparse.connections": False,
+            **self._settings, "enable.idempotence": True, "enable.sparse.connections": False,
             **({"transactional.id": topic.name} if topic == TRANSACTIONAL else {}),
         })
         if topic == TRANSACTIONAL:
             producer.init_transactions(START)
-        value, due = random.randbytes(topic.value_bytes), time.monotonic()
+        due, rounds = time.monotonic(), count(1)
         while not stopping.is_set():
+            is_aborted = topic == TRANSACTIONAL and next(rounds) % ROUNDS_PER_ABORT == 0
             if topic == TRANSACTIONAL:
                 producer.begin_transaction()
-            for key in random.sample(range(KEYS), topic.records):
-                producer.produce(topic.name, value, str(key), on_delivery=partial(delivered, time.monotonic()))
-            if topic == TRANSACTIONAL:
-                producer.flush(START)
-                began = time.monotonic()
-                producer.commit_transaction(START)
-                self._acknowledged("a transaction's commit", began)
-                # A transaction that followed at once would time the client's backoff while the markers are written.
-                due = time.monotonic()
-            due += random.uniform(0.5, 1.5) / topic.rounds_per_s
+            for number in range(self.sent[topic.name], self.sent[topic.name] + topic.records):
+                value, report = "aborted" if is_aborted else topic.value(number), partial(delivered, time.monotonic())
+                producer.produce(topic.name, value, str(number % KEYS), number % topic.partitions, on_delivery=report)
+            if topic != TRANSACTIONAL or self._commits(producer, is_aborted):
+                self.sent[topic.name] += topic.records
+            # A transaction that followed at once would time the client's backoff while the markers are written.
+            due = (time.monotonic() if topic == TRANSACTIONAL else due) + topic.pause()
             while (left := due - time.monotonic()) > 0.001:
                 producer.poll(left)
         if producer.flush(START):
             raise Failed(f"records of {topic.name} are never acknowledged")
 
-    def _consume(self, stopping: Event) -> None:
+    def _commits(self, producer: Producer, is_aborted: bool) -> bool:
+        producer.flush(START)
+        began = time.monotonic()
+        if not is_aborted:
+            try:
+                producer.commit_transaction(START)
+                self._acknowledged("a transaction's commit", began, is_record=False)
+                return True
+            except KafkaException as error:
+                if not error.args[0].txn_requires_abort():
+                    raise
+                self.errors.append((Span.since(began), f"a transaction's commit: {error}"))
+        producer.abort_transaction(START)
+        return False
+
+    def _produce_natively(self, topic: Topic, stopping: Event) -> None:
+        def time_acknowledgements(_: Event) -> None:
+            """The command prints them in the order of its input."""
+            while sent := waiting.get():
+                producer.read_line()
+                self._acknowledged(sent[0], sent[1])
+
+        waiting: SimpleQueue[tuple[str, float] | None] = SimpleQueue()
+        command = [*self._cluster.corelog.command, "produce", topic.name, "--json", "--keep-partitions"]
+        producer = Process(command, self._cluster.log_folder / "produce.log", stdin=PIPE, stdout=PIPE)
+        with producer, Background(time_acknowledgements) as timing:
+            try:
+                while not stopping.wait(topic.pause()):
+                    for number in range(self.sent[topic.name], self.sent[topic.name] + topic.records):
+                        partition = number % topic.partitions
+                        waiting.put((f"{topic.name}-{partition}", time.monotonic()))
+                        producer.write_line(json.dumps({"partition": partition, "value": topic.value(number)}))
+                    self.sent[topic.name] += topic.records
+                    timing.raise_errors()
+            finally:
+                waiting.put(None)
+
+    def _consume(self, reader: Reader, stopping: Event) -> None:
         consumer = Consumer({
-            "bootstrap.servers": self._servers, "group.id": "mixed", "auto.offset.reset": "earliest",
+            **self._settings, "group.id": "mixed", "auto.offset.reset": "earliest",
             "enable.auto.commit": False, "fetch.min.bytes": 256 << 10,
         })
-        consumer.subscribe([it.name for it in TOPICS])
+        consumer.subscribe([*reader.topics])
         while not stopping.wait(OFFSET_COMMIT_S):
             messages = consumer.consume(10_000, 0)
-            for message in messages:
-                if message.error():
-                    raise Failed(f"the consumer reports {message.error()}")
-            if messages:
-                began = time.monotonic()
-                consumer.commit(asynchronous=False)
-                self._acknowledged("an offset commit", began)
-                self._consumed.update(it.topic() for it in messages)
+            for it in messages:
+                if it.error():
+                    self.errors.append((Span.since(time.monotonic()), f"the consumer reports {it.error()}"))
+                else:
+                    reader.take(str(it.topic()), it.partition() or 0, it.offset() or 0, (it.value() or b"").decode())
+            began = time.monotonic()
+            try:
+                if messages:
+                    consumer.commit(asynchronous=False)
+                    self._acknowledged("an offset commit", began, is_record=False)
+            except KafkaException as error:
+                self.errors.append((Span.since(began), f"an offset commit: {error}"))
         consumer.close()

@@ -8,6 +8,8 @@ from collections import defaultdict, deque
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
+from glob import glob
+from http.client import HTTPException
 from itertools import pairwise
 from pathlib import Path
 from threading import Event
@@ -17,7 +19,7 @@ from rig.background import Background
 from rig.metrics import scrape
 
 # How far back a timeline can be queried. Its file has the whole run.
-RECENT_S = 180
+RECENT_S = 600
 FSYNC_PAUSE_S = 0.03
 # A thread is starved if it waits this many times as long as it runs. One that spins waits too, as librdkafka's may
 # while a broker stalls, but that is not the cause of the stall.
@@ -40,6 +42,12 @@ class Span(NamedTuple):
     @property
     def seconds(self) -> float:
         return self.ended - self.began
+
+    @staticmethod
+    def at(moment: str) -> "Span":
+        """Of a date and time as logs print them."""
+        monotonic = datetime.fromisoformat(moment).timestamp() - time.time() + time.monotonic()
+        return Span(monotonic, monotonic)
 
     def overlaps(self, other: "Span") -> bool:
         return self.began <= other.ended and other.began <= self.ended
@@ -124,13 +132,13 @@ class CpuWaits:
     Threads wait at the same time, so each sample adds only the longest wait in a process, and that of one CPU.
     """
 
-    def __init__(self, pids: Mapping[str, int]) -> None:
+    def __init__(self, pids: Callable[[], Mapping[str, int]]) -> None:
         self._pids = pids
         self._last: dict[str, dict[str, CpuSeconds]] = {}
         self._totals: Values = defaultdict(float)
 
     def read(self) -> Values:
-        now = {name: thread_seconds(pid) for name, pid in self._pids.items()} | {"the machine": steal_seconds()}
+        now = {name: thread_seconds(pid) for name, pid in self._pids().items()} | {"the machine": steal_seconds()}
         for name, threads in now.items():
             last = self._last.get(name, threads)
             grown = [seconds.since(last.get(it, CpuSeconds())) for it, seconds in threads.items()]
@@ -143,7 +151,7 @@ class CpuWaits:
 def thread_seconds(pid: int) -> dict[str, CpuSeconds]:
     """https://docs.kernel.org/scheduler/sched-stats.html"""
     threads = {}
-    for thread in os.listdir(f"/proc/{pid}/task"):
+    for thread in glob("*", root_dir=f"/proc/{pid}/task"):
         # The thread may have ended.
         with suppress(OSError), open(f"/proc/{pid}/task/{thread}/schedstat", "rb", buffering=0) as file:
             ran, waited, _ = file.read(100).split()
@@ -166,8 +174,11 @@ def pressure_seconds() -> Values:
 
 
 def metrics(address: str) -> Values:
-    """Without the buckets of histograms."""
-    return {name.replace('"', ""): value for name, value in scrape(address).items() if "_bucket{" not in name}
+    """Without the buckets of histograms. A broker that is down has none."""
+    try:
+        return {name.replace('"', ""): value for name, value in scrape(address).items() if "_bucket{" not in name}
+    except (OSError, HTTPException):
+        return {}
 
 
 def time_of_day(monotonic: float) -> str:

@@ -191,11 +191,13 @@ class Corelog(Cluster):
     def servers(self) -> str:
         return ",".join(self.native.values())
 
+    def cores(self, broker: int) -> str:
+        return self._cores or cores_for(self.shards, (broker - self.broker_on_first_core) * self.shards)
+
     def command(self, broker: int) -> Command:
         listeners = {"listen": self.native, "kafka-listen": self.kafka, "http-listen": self.http}
-        cores = self._cores or cores_for(self.shards, (broker - self.broker_on_first_core) * self.shards)
         flags = [f"--{name}={addresses[broker]}" for name, addresses in listeners.items()]
-        flags += [f"--broker-id={broker}", f"--data-dir={self.data_dir(broker)}", f"--cores={cores}"]
+        flags += [f"--broker-id={broker}", f"--data-dir={self.data_dir(broker)}", f"--cores={self.cores(broker)}"]
         if len(self.ids) > 1:
             flags += ["--cluster-nodes=" + ",".join(f"{id}@{address}" for id, address in self.native.items())]
         return [*self._under, self.programs[broker], *flags, *(f"--set={it}" for it in self.settings)]

@@ -1,9 +1,14 @@
 import java.io.IOException;
+import java.time.Instant;
 import java.util.Collection;
+import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Supplier;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.producer.Callback;
 import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.clients.producer.RecordMetadata;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.errors.TimeoutException;
 import org.apache.kafka.common.serialization.StringDeserializer;
@@ -52,8 +57,23 @@ abstract class Load {
         }
     }
 
+    /** It logs the acknowledgements that take over a second. */
     static KafkaProducer<String, String> producer(String... settings) {
-        return new KafkaProducer<>(Records.config(settings), new StringSerializer(), new StringSerializer());
+        return new KafkaProducer<>(Records.config(settings), new StringSerializer(), new StringSerializer()) {
+            @Override
+            public Future<RecordMetadata> send(ProducerRecord<String, String> record, Callback callback) {
+                var began = Instant.now();
+                return super.send(record, (written, error) -> {
+                    var ended = Instant.now();
+                    if (ended.isAfter(began.plusSeconds(1))) {
+                        System.err.println("slow: " + record.topic() + "-" + record.partition() + " " + began + " " + ended);
+                    }
+                    if (callback != null) {
+                        callback.onCompletion(written, error);
+                    }
+                });
+            }
+        };
     }
 
     static KafkaProducer<String, String> transactional(String id) {

@@ -39,9 +39,14 @@ final class Records {
         }
     }
 
-    /** Settings from names and values by turns, for clients of the broker that is checked. */
+    /** Settings from names and values by turns, for clients of the broker that is checked. The properties `client.*` add to them. */
     static Map<String, Object> config(String... settings) {
         var config = new HashMap<String, Object>(Map.of("bootstrap.servers", Checks.bootstrap));
+        for (var name : System.getProperties().stringPropertyNames()) {
+            if (name.startsWith("client.")) {
+                config.put(name.substring("client.".length()), System.getProperty(name));
+            }
+        }
         for (int i = 0; i < settings.length; i += 2) {
             config.put(settings[i], settings[i + 1]);
         }

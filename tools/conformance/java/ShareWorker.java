@@ -3,7 +3,6 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
-import java.util.Map;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.apache.kafka.clients.consumer.AcknowledgeType;
@@ -12,14 +11,15 @@ import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
-/** Java's share consumer as a worker of share_groups/ledger.py. It takes the acknowledgement mode and the acquire mode. */
+/** Java's share consumer as a worker of rig/share_ledger.py. It takes the acknowledgement mode and the acquire mode. */
 record ShareWorker(KafkaShareConsumer<String, String> consumer) {
     private static final long WORK_MS = 10;
 
     private record Position(TopicPartition partition, long offset) {}
 
     public static void main(String[] arguments) throws InterruptedException {
-        var config = Map.<String, Object>of("bootstrap.servers", arguments[0], "group.id", arguments[1],
+        Checks.bootstrap = arguments[0];
+        var config = Records.config("group.id", arguments[1],
                 "share.acknowledgement.mode", arguments[3], "share.acquire.mode", arguments[4]);
         var worker = new ShareWorker(new KafkaShareConsumer<>(config, new StringDeserializer(), new StringDeserializer()));
         worker.consumer.subscribe(List.of(arguments[2].split(",")));
