@@ -228,24 +228,50 @@ fn a_reversal_keeps_following_what_was_copied_for_other_topics() {
     for site in [&east, &west] {
         site.run("acl mode enforce");
     }
-    let copier = west.mirror(&east, "--topic east");
-    west.until_copied(&east, "east");
+    let set = |site: &Site, group: &str, limit: u8| {
+        site.run(&format!(
+            "config set --group {group} share.delivery.count.limit={limit}"
+        ));
+    };
+    let until_copied = |site: &Site, group: &str, limit: &str| {
+        site.until(
+            &format!("config get --group {group} share.delivery.count.limit"),
+            0,
+            limit,
+        );
+    };
+    for group in ["one-way", "both-ways"] {
+        west.run(&format!(
+            "group reset-offsets {group} --share --topic west --to-earliest --execute"
+        ));
+        set(&west, group, 3);
+    }
+    let copier = east.mirror(&west, "--topic west");
+    until_copied(&east, "one-way", "3");
+    until_copied(&east, "both-ways", "3");
     drop(copier);
 
-    let limit = "config get --group workers share.delivery.count.limit";
-    west.run("group reset-offsets workers --share --topic west --to-earliest --execute");
-    west.run("config set --group workers share.delivery.count.limit=3");
+    // Of this group's setting, the west's copier has the later copy.
+    east.run("group reset-offsets both-ways --share --topic east --to-earliest --execute");
+    west.run("config unset --group both-ways share.delivery.count.limit");
+    set(&east, "both-ways", 4);
+    let copier = west.mirror(&east, "--topic east --exclude-group one-way");
+    west.until_copied(&east, "east");
+    until_copied(&west, "both-ways", "4");
+    drop(copier);
+
     west.run("acl add User:contractor read topic west");
-    let copier = east.mirror(&west, "--topic west");
-    east.until(limit, 0, "3");
+    let copier = east.mirror(&west, "--topic west --exclude-group both-ways");
     east.until("acl list", 0, "contractor");
     drop(copier);
 
     west.run("mirror failover --all --yes");
     reverse(&east, &west, "saved");
-    west.run("config set --group workers share.delivery.count.limit=7");
     west.run("acl remove User:contractor read topic west");
     let _copier = east.mirror(&west, "");
-    east.until(limit, 0, "7");
+    for group in ["one-way", "both-ways"] {
+        set(&west, group, 7);
+        until_copied(&east, group, "7");
+    }
     until(|| !east.run("acl list").contains("contractor"));
 }

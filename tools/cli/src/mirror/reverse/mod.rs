@@ -7,13 +7,16 @@ mod groups;
 mod plan;
 mod saving;
 
+use std::collections::HashMap;
 use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context, anyhow, bail};
+use corelog_cli_core::mirror::group_settings::own_settings;
 use corelog_cli_core::mirror::offsets::SourceTopics;
 use corelog_cli_core::mirror::source::Source;
+use corelog_cli_core::mirror::source::group_settings::GroupSettings;
 use corelog_cli_core::mirror::state::State;
 use corelog_cli_core::mirror::state_topic::{StateTopic, read_at_source};
 use corelog_cli_core::mirror::{now, some_of, time_of};
@@ -112,18 +115,15 @@ pub(super) async fn run(arguments: &ReverseArguments, global: &Global) -> anyhow
                 groups::set_back(admin, &plans).await
             })
             .await?;
-            let is_following = admin.mirrors().await?.iter().any(|it| {
-                it.promoted_epoch.is_none()
-                    && it.source_cluster_id == source.cluster_id()
-                    && plans.iter().all(|plan| plan.id != it.id)
-            });
             state.refresh().await?;
+            let groups = state.get().copied_groups(source.cluster_id());
+            let followed = followed_settings(admin, source, &plans, groups).await?;
             let mut changes = state.get().reverse_origins(
                 cluster_id,
                 standby,
                 source.cluster_id(),
                 &kept,
-                is_following,
+                followed.as_ref(),
             );
             for (plan, starts) in plans.iter().zip(&share_starts) {
                 changes.push(State::forget_promotion(source.cluster_id(), &plan.name));
@@ -203,6 +203,29 @@ async fn make_read_only(
         }
     }
     Ok(())
+}
+
+/// The settings of these groups, if this cluster already mirrors other topics of the source.
+async fn followed_settings(
+    admin: &Admin,
+    source: &Source,
+    plans: &[Plan<'_>],
+    groups: Vec<String>,
+) -> anyhow::Result<Option<HashMap<String, GroupSettings>>> {
+    let is_following = admin.mirrors().await?.iter().any(|it| {
+        it.promoted_epoch.is_none()
+            && it.source_cluster_id == source.cluster_id()
+            && plans.iter().all(|plan| plan.id != it.id)
+    });
+    if !is_following {
+        return Ok(None);
+    }
+    let mut followed = HashMap::new();
+    for group in groups {
+        let settings = own_settings(admin, &group).await?;
+        followed.insert(group, settings);
+    }
+    Ok(Some(followed))
 }
 
 /// The ACLs that both clusters had, and that only this one still has. Denials come last.

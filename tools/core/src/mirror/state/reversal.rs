@@ -2,12 +2,13 @@
 //!
 //! The *standby* is the cluster that has promoted its mirrors, and becomes their source.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use corelog_client::security::Acl;
 use corelog_client::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
 use super::{AclOrigin, Change, Key, Promotion, SourceEpoch, StartOffsets, State};
+use crate::mirror::source::group_settings::GroupSettings;
 
 impl State {
     /// The source's leader epoch of the last batch that was copied below `end`.
@@ -31,18 +32,28 @@ impl State {
             .collect()
     }
 
+    /// The groups whose settings this cluster has copied from that source.
+    pub fn copied_groups(&self, source_cluster_id: &str) -> Vec<String> {
+        let keys = self.group_settings.keys();
+        Vec::from_iter(
+            keys.filter(|it| it.0 == source_cluster_id)
+                .map(|it| it.1.clone()),
+        )
+    }
+
     /// Counts the ACLs and group settings that the standby has copied from here as copied from there,
     /// so that its later changes are followed. The `kept` ACLs stay this cluster's own.
     ///
-    /// If this cluster `is_following` the standby for other topics, what it has copied from there still
-    /// counts. Otherwise that dates from before it took over, and is forgotten.
+    /// If this cluster mirrors other topics of the standby, what it has copied from there still counts,
+    /// and `followed` has the present settings of the [`Self::copied_groups`]. Otherwise those copies
+    /// date from before it took over, and are forgotten.
     pub fn reverse_origins(
         &self,
         cluster_id: &str,
         standby: &Self,
         standby_id: &str,
         kept: &[Acl],
-        is_following: bool,
+        followed: Option<&HashMap<String, GroupSettings>>,
     ) -> Vec<Change> {
         let acl_key = |acl: &Acl| Key::Acl(standby_id.to_owned(), acl.clone());
         let group_key = |group: &String| Key::GroupSettings(standby_id.to_owned(), group.clone());
@@ -55,20 +66,31 @@ impl State {
             .flat_map(|it| it.keys());
         changes.extend(
             earlier
-                .filter(|it| !shared.contains(it) && (!is_following || kept.contains(it)))
+                .filter(|it| !shared.contains(it) && (followed.is_none() || kept.contains(it)))
                 .map(|it| acl_key(it).delete()),
         );
         changes.extend(shared.iter().map(|it| acl_key(it).set(&AclOrigin::Copied)));
-        let earlier = self.group_settings.keys().filter(|it| it.0 == standby_id);
-        let mut followed = Vec::from_iter(earlier.map(|it| &it.1));
-        if !is_following {
-            changes.extend(followed.drain(..).map(|it| group_key(it).delete()));
+        if followed.is_none() {
+            let earlier = self.copied_groups(standby_id);
+            changes.extend(earlier.iter().map(|it| group_key(it).delete()));
         }
-        let shared = standby
-            .group_settings
-            .iter()
-            .filter(|((source, group), _)| source == cluster_id && !followed.contains(&group));
-        changes.extend(shared.map(|(key, settings)| group_key(&key.1).set(settings)));
+        for ((source, group), theirs) in &standby.group_settings {
+            if source != cluster_id {
+                continue;
+            }
+            let mut origin = theirs.clone();
+            let ours = self
+                .group_settings
+                .get(&(standby_id.to_owned(), group.clone()));
+            // Where the standby has not copied the present value, ours is the later copy.
+            if let Some((ours, present)) = ours.zip(followed.and_then(|it| it.get(group))) {
+                let later = ours
+                    .iter()
+                    .filter(|it| theirs.get(it.0) != present.get(it.0));
+                origin.extend(later.map(|(name, value)| (name.clone(), value.clone())));
+            }
+            changes.push(group_key(group).set(&origin));
+        }
         changes
     }
 
