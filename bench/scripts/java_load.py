@@ -39,7 +39,7 @@ def java_command(program: str, folder: Path, jars: Path, settings: Sequence[str]
 class JavaLoad:
     def __init__(self, program: str, cluster: Corelog, jars: Path, *arguments: str, settings: Sequence[str] = ()) -> None:
         command = [*java_command(program, cluster.folder, jars, settings), cluster.bootstrap(), *arguments]
-        log, name = cluster.folder / f"{program}.log", f"{program}.java"
+        log, name = cluster.log_folder / f"{program}.log", f"{program}.java"
         self._process = cluster.enter_context(Process(command, log, name=name, stdin=PIPE, stdout=PIPE))
 
     def logged(self) -> str:

@@ -72,9 +72,13 @@ class MixedLoad:
             raise Failed(f"{reader.name} misses the last records of a partition")
         return f"{reader.name} has read {reader.compared:,} records"
 
-    def finish(self) -> str:
+    def stop_producing(self) -> None:
         self._producers.stop()
+
+    def finish(self) -> str:
         again = self.read_again(*TOPICS)
+        self._consumers.raise_errors()
+        self._consumers.stop()
         compared = ", ".join(f"{it.name} {it.compared:,}" for it in self._readers)
         return f"of {self.sent.total():,} records {again}, {compared}"
 

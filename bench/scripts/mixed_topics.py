@@ -19,6 +19,8 @@ KEYS = 1200
 LETTERS = "".join(random.choices(string.ascii_letters, k=1 << 20))
 # Segments roll and expire within minutes, so that the disks reach a steady state.
 EXPIRING = ("segment.bytes=4194304", "retention.ms=300000")
+# Retention must have left the records of so many seconds, and a group may read those of so many again.
+RETAINED_S, REPEATED_S = 120, 60
 TIERING = ("remote.storage.enable=true", "retention.ms=-1", "local.retention.ms=60000")
 
 
@@ -35,6 +37,9 @@ class Topic(NamedTuple):
 
     def value(self, number: int) -> str:
         return f"{number}{LETTERS[number % KEYS : number % KEYS + self.padding_bytes]}"
+
+    def records_in(self, seconds: float) -> float:
+        return seconds * self.rounds_per_s * self.records
 
     def pause(self) -> float:
         return random.uniform(0.5, 1.5) / self.rounds_per_s
@@ -78,12 +83,12 @@ class Reader:
         topic, place = self.topics[name], f"{self.name}: offset {offset} of {name}-{partition}"
         if not (digits := re.match(r"\d+", value)) or value != topic.value(number := int(digits[0])):
             raise Failed(f"{place} is not a record that was produced")
-        is_first_retained = self._is_late and EXPIRING[1] in topic.settings
-        first = number if is_first_retained else partition
+        is_old = number < self._sent[name] - topic.records_in(RETAINED_S)
+        first = number if self._is_late and is_old and EXPIRING[1] in topic.settings else partition
         last_offset, last = self._last.get((name, partition), (-1, first - topic.partitions))
-        if self._is_member and offset <= last_offset and number <= last:
-            return
         before = number - topic.partitions
+        if self._is_member and offset <= last_offset and 0 <= last - number < topic.records_in(REPEATED_S):
+            last_offset, last = -1, before
         is_compacted = topic == COMPACTED and last < before < self._sent[name] - KEYS
         if offset <= last_offset or number % topic.partitions != partition or not (before == last or is_compacted):
             raise Failed(f"{place} has record {number}, after record {last} at offset {last_offset}")

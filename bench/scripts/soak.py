@@ -3,12 +3,14 @@
 
 librdkafka, Java and the Rust client use transactions, compaction, tiered topics, a share group and a mirror. The
 cluster begins on an older build. Each minute has a step: the upgrade of a broker, a kill, a full disk, moves between
-brokers or between shards, or a read from the object store. The first three are faults.
+brokers or between shards, or a read from the object store. Upgrades, kills and full disks are *faults*, from which
+everything must recover within 30 s.
 
 - No acknowledged record may be lost, doubled or reordered.
 - Outside faults, no record may take a second longer than the slowest bare fsync beside it. No record or commit may
   take three times the step's slowest fsync plus 100 ms, unless CPU starvation or a move explains that.
-- Each ERROR in a broker's log, each error of a client and each alert of the shipped rules must fall into a fault.
+- Each ERROR or failover in a broker's log, each problem of the copier, each error of librdkafka and each alert of the
+  shipped rules must fall into a fault.
 - The brokers' memory, descriptors and disks must level off. A restart would hide a leak, so the last two thirds of the
   run have no kill, until each broker gets one at the end.
 
@@ -33,11 +35,11 @@ from rig import ROOT
 from rig.background import Background
 from rig.script import absolute, command_line, kept_on_failure
 from soak_applications import Applications
-from soak_cluster import SoakCluster
+from soak_cluster import RECOVERY_S, SoakCluster
 from soak_judge import JUDGING_DELAY_S, Judge
 from timelines import Span, time_of_day
 
-# After the last kill, the caches and the retained segments grow for a part of this.
+# The caches take ten minutes to fill after the last kill, so a shorter run shows them growing.
 LEVEL_MINUTES = 60
 REBUILD = 'while cargo build --locked --package corelog-broker --target-dir "$0"; do rm -r "$0"; done'
 
@@ -61,7 +63,6 @@ class Soak:
             print(f"Memory, descriptors and disks are not judged in less than {LEVEL_MINUTES} minutes.")
         for _ in self._cluster.ids:
             self._take(partial(self._inject, self._cluster.kill_one))
-        self._judge.judge_run(self._applications.load.errors)
 
     def _steps(self, seconds: float) -> Iterator[Step]:
         def rest() -> str:
@@ -82,9 +83,11 @@ class Soak:
         yield from itertools.takewhile(lambda _: time.monotonic() < self._began + seconds, itertools.cycle(cycle))
 
     def _inject(self, fault: Step) -> str:
-        began, done = time.monotonic(), fault()
+        began, done, healed = time.monotonic(), fault(), time.monotonic()
         self._cluster.wait_until_in_sync()
         self._applications.wait_for_progress()
+        if (seconds := time.monotonic() - healed) > RECOVERY_S:
+            self._judge.failures.append(f"the recovery from {time_of_day(healed)} took {seconds:.0f} s")
         self._judge.faults.append(span := Span.since(began))
         return f"{done}; the fault ended after {span.seconds:.0f} s"
 
@@ -110,6 +113,8 @@ class Soak:
             for process in self._cluster.processes.values():
                 process.expect_running()
             self._applications.raise_errors()
+            self._judge.raise_errors()
+            self._judge.sample_usage()
 
 
 def run(options: argparse.Namespace, evidence: Path) -> None:
@@ -127,9 +132,11 @@ def run(options: argparse.Namespace, evidence: Path) -> None:
             prometheus.wait_for_log("Server is ready")
             judge = Judge(cluster, prometheus, samplers)
             Soak(cluster, applications, judge, options.step_seconds).run(options.minutes)
-        applications.finish()
-        consumers.stop()
+            applications.finish()
+        # It would report the brokers' stop.
+        applications.copier.close()
         cluster.stop(*cluster.ids)
+        judge.judge_run(applications.load.errors)
         for broker in cluster.ids:
             cluster.verify_log(cluster.data_dir(broker))
     if judge.failures:

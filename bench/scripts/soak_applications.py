@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from java_load import JavaLoad, java_command
-from launcher import Failed, Process, free_ports, until
+from launcher import Failed, Process, free_ports, require, until
 from mixed_load import Acknowledgement, MixedLoad
 from mixed_topics import JOBS, TIERING, TOPICS, Reader
 from rig.cluster import Corelog
@@ -71,9 +71,11 @@ class Applications:
         return found + [self.load.acknowledgements.get() for _ in range(self.load.acknowledgements.qsize())]
 
     def finish(self) -> None:
-        print(self.load.finish())
+        self.load.stop_producing()
         self._await_workers()
         self._ledger.check_complete(self.load.sent[JOBS.name])
+        print(self.load.finish())
+        require(self._cluster.total("remote_fetch_bytes_total"), "no record was read from the object store")
         print(f"the share group has processed {len(self._ledger.processed):,} records, {self._ledger.processings:,} times")
         print(self._standby.corelog("mirror", "verify", *self._source, "--records", timeout=READ_AGAIN_S), end="")
         for it in self._java:
@@ -106,7 +108,7 @@ class Applications:
         self.metrics = {"corelog": [*cluster.http.values()], "corelog-mirror": [copier], "corelog-console": [console]}
         self._source = f"--source={cluster.bootstrap()}", f"--source-config={cluster.login}"
         mirror = *self._standby.corelog.command, "mirror", "run", *self._source, f"--topic={topics}"
-        self._start("copier", *mirror, "--security=none", f"--http-listen={copier}")
+        self.copier = self._start("copier", *mirror, "--security=none", f"--http-listen={copier}")
         self._start("console", *cluster.corelog.command, "console", "--listen=127.0.0.1:0", f"--http-listen={console}")
         until("all are mirrored", lambda: {it.topic for it in self._standby.partitions()} >= {it.name for it in TOPICS})
         self.load.add_reader(Reader("the mirror's consumer", TOPICS, self.load.sent), self._standby)

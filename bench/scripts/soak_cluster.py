@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from figures.disks import loop_mounted
-from launcher import START, run
+from launcher import START, require, run
 from rig.background import repeating
 from rig.cluster import Corelog, cores_for
 from self_care import SHARED_MACHINE
@@ -19,6 +19,8 @@ DISK_BYTES = 6 << 30
 FILE_SYSTEMS = {1: "ext4", 2: "XFS", 3: "ext4"}
 # Long enough for followers to leave the ISR, and shorter than the clients' timeouts.
 FULL_S = 40
+# A longer recovery would excuse too much.
+RECOVERY_S = 30
 # A light load then fills the caches, and rolls, uploads and deletes segments, within minutes.
 SETTINGS = (
     "shard.memory.bytes=256MiB", "log.segment.bytes=1MiB", "log.retention.check.interval.ms=30000",
@@ -44,7 +46,8 @@ class SoakCluster(Corelog):
         self.login = self.folder / "client.properties"
         self.login.write_text("".join(f"{name}={value}\n" for name, value in self.client_settings.items()))
         self.disks = {it: self.enter_context(loop_mounted(FILE_SYSTEMS[it], self.folder, DISK_BYTES)) for it in self.ids}
-        self._to_kill, self._to_fill = itertools.cycle(self.ids), itertools.cycle(self.ids)
+        self._to_kill = zip(itertools.cycle(self.ids), itertools.cycle((False, True)))
+        self._to_fill = itertools.cycle(self.ids)
 
     def cores(self, broker: int) -> str:
         return cores_for(broker, sum(range(broker)))
@@ -62,13 +65,15 @@ class SoakCluster(Corelog):
     def finalize(self) -> str:
         before = self.corelog.json("cluster", "upgrade")["feature_level"]
         after = self.corelog.json("cluster", "upgrade", "--finalize", "--yes")["feature_level"]
+        require(before < after, f"the feature level stays at {after}: begin on an older build")
         return f"the feature level went from {before} to {after}"
 
     def kill_one(self) -> str:
         """Every other time, the broker stays down until the others lead its partitions."""
-        self.kill(broker := next(self._to_kill))
-        if is_awaited := random.random() < 0.5:
-            self.wait_until("others lead", lambda: all(it.leader not in (broker, -1) for it in self.partitions()))
+        broker, is_awaited = next(self._to_kill)
+        self.kill(broker)
+        if is_awaited:
+            self.wait_until("others lead", lambda: all(it.leader not in (broker, -1) for it in self.partitions()), RECOVERY_S)
         self.start(broker)
         return f"broker {broker} was killed, and started {'after the failover' if is_awaited else 'at once'}"
 
@@ -93,18 +98,24 @@ class SoakCluster(Corelog):
 
     def move_replicas(self) -> str:
         """Each partition with two replicas gets the third broker as its leader."""
-        moved = [it for it in self.partitions() if len(it.replicas) == 2]
-        for it in moved:
-            replicas = ",".join(map(str, [*{*self.ids} - {*it.replicas}, it.replicas[0]]))
-            self.corelog("topic", "reassign", it.topic, f"--partition={it.number}", f"--replicas={replicas}", "--yes")
-        self.wait_until("all have moved", lambda: sum(len(it.replicas) == 2 for it in self.partitions()) == len(moved))
-        return f"{len(moved)} partitions moved to other brokers"
+        pairs = [it for it in self.partitions() if len(it.replicas) == 2]
+        targets = {(it.topic, it.number): [*{*self.ids} - {*it.replicas}, it.replicas[0]] for it in pairs}
+        require(targets, "no partition has two replicas")
+        for (topic, number), replicas in targets.items():
+            self.corelog("topic", "reassign", topic, f"--partition={number}", "--replicas={},{}".format(*replicas), "--yes")
+
+        def have_moved() -> bool:
+            return all(it.replicas == targets.get((it.topic, it.number), it.replicas) for it in self.partitions())
+
+        self.wait_until("all have moved", have_moved)
+        return f"{len(targets)} partitions moved to other brokers"
 
     def move_to_shards(self) -> str:
         """A partition of each topic moves twice, since its first shard is not known."""
         candidates = [it for it in self.partitions() if it.leader > 1 and it.leader == it.replicas[0]]
         # Coordinators stay on their shards.
         by_topic = {it.topic: it for it in random.sample(candidates, len(candidates)) if not it.topic.startswith("__")}
+        require(by_topic, "no broker with several shards leads")
         for it in by_topic.values():
             for shard in random.sample(range(it.leader), 2):
                 self.corelog("topic", "move-to-shard", it.topic, f"--partition={it.number}", f"--shard={shard}")
