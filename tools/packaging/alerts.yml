@@ -143,7 +143,10 @@ groups:
           summary: Produces are refused. Deleting topics or records makes room at once.
           runbook: broker/docs/full_disk.md#the-disk-is-full
       - alert: CorelogDiskFillsUp
-        expr: predict_linear(corelog_disk_free_bytes[6h], 24 * 3600) < 0
+        # New topics grow until their retention, and the line through six hours still falls long after that.
+        expr: >-
+          predict_linear(corelog_disk_free_bytes[6h], 24 * 3600) < 0
+          and corelog_disk_free_bytes < corelog_disk_total_bytes / 2
         for: 1h
         annotations:
           summary: At this rate the disk is full within a day. Add room, or shorten the retention of the largest topics.
