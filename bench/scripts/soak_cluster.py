@@ -23,9 +23,9 @@ FULL_S = 40
 RECOVERY_S = 30
 # A light load then fills the caches, and rolls, uploads and deletes segments, within minutes.
 SETTINGS = (
-    "shard.memory.bytes=256MiB", "log.segment.bytes=1MiB", "log.retention.check.interval.ms=30000",
-    "remote.log.memory.bytes=32MiB", "offsets.topic.num.partitions=6", "transaction.state.log.num.partitions=6",
-    *SHARED_MACHINE,
+    "shard.memory.bytes=64MiB", "socket.request.max.bytes=16MiB", "remote.log.memory.bytes=32MiB",
+    "log.segment.bytes=1MiB", "log.retention.check.interval.ms=30000", "offsets.topic.num.partitions=6",
+    "transaction.state.log.num.partitions=6", *SHARED_MACHINE,
 )
 
 
