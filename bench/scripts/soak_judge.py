@@ -43,6 +43,8 @@ CAUSES = re.compile(
     r"delay|saturated|elections|controller_active|isr_changes|demoted|broken|errors|rebalances|checkpoints"
     r"|compactions_total|segments_deleted|journal_flush(es|_m)|journal_files|shard_cpu"
 )
+# A client learns of a move by its next request, which the slowest producer sends within this time.
+NOTICE_S = 4
 HANDOVERS = "elections_total{kind=handover}"
 # An error, a broker's unplanned failover, or a problem of the copier.
 LOGGED_ERROR = re.compile(r"(?m)^(\S+Z) +(?:ERROR |problem: |WARN .* is fenced: (?!it is stopping)).*")
@@ -161,6 +163,7 @@ class Judge:
 
     def _has_moved(self, span: Span) -> bool:
         """Whether a step, or the controller by itself, moved a partition or its leader. Clients then back off."""
+        span = Span(span.began - NOTICE_S, span.ended)
         samples = (it.around(span) for it in self._metrics.values())
         has_handover = any(old and new.get(HANDOVERS, 0) > old.get(HANDOVERS, 0) for old, new, _ in samples)
         return has_handover or any(span.overlaps(it) for it in self.moves)
