@@ -307,6 +307,8 @@ def administration(queue: Queue) -> None:
     queue.delete_offsets("with-members")
     queue.step("DeleteGroups", "with-members", {"GroupsNames": [queue.name]})
     member.heartbeat("leave", MemberEpoch=-1)
+    # Until the last member disconnects, Kafka's leader keeps the state from before a reset.
+    member.connection.close()
     queue.reset("unknown-topic", 0, name="no-such-topic")
     queue.reset("unknown-partition", 0, index=9)
     queue.reset("new-group", 3, group="made-by-reset")
