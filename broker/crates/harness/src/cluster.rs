@@ -1,15 +1,17 @@
 //! A cluster of broker processes that share a configuration file, with fault injection.
 //!
 //! Brokers must know each other's addresses before startup and keep them across restarts. So each
-//! has an [`unused_address`].
+//! has a reserved address.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 
-use crate::{BrokerProcess, StartupFailure, unused_address};
+use crate::addresses::reserved_address;
+use crate::{BrokerProcess, StartupFailure};
 
 /// So that requests cross cores as well as brokers.
 const CORES: usize = 2;
@@ -28,7 +30,7 @@ const ONE_REPLICA: &str = "default.replication.factor = 1\n\
 /// Dropped, it kills its brokers and removes their directories.
 pub struct Cluster {
     running: BTreeMap<i32, BrokerProcess>,
-    addresses: BTreeMap<i32, SocketAddr>,
+    addresses: BTreeMap<i32, TcpSocket>,
     /// Of the brokers that do not have [`CORES`].
     cores: BTreeMap<i32, usize>,
     settings: String,
@@ -93,7 +95,8 @@ impl Cluster {
 
     /// Where the broker serves native clients and other brokers, whenever it runs.
     pub fn address(&mut self, id: i32) -> SocketAddr {
-        *self.addresses.entry(id).or_insert_with(unused_address)
+        let socket = self.addresses.entry(id).or_insert_with(reserved_address);
+        socket.local_addr().unwrap()
     }
 
     pub fn data_dir(&self, id: i32) -> PathBuf {
@@ -169,7 +172,10 @@ impl Cluster {
 
     /// `bootstrap.servers` for the native client: all brokers, whether they run or not.
     pub fn bootstrap(&self) -> String {
-        let addresses = self.addresses.values().map(SocketAddr::to_string);
+        let addresses = self
+            .addresses
+            .values()
+            .map(|it| it.local_addr().unwrap().to_string());
         addresses.collect::<Vec<_>>().join(",")
     }
 
