@@ -20,7 +20,7 @@ fn write_again(site: &Site, topic: &str) {
 }
 
 #[test]
-fn topics_that_old_metadata_lacks_are_written_again_or_taken_over() {
+fn topics_that_old_metadata_lacks_are_written_again() {
     let mut site = filled();
     let metadata = site.cluster.data_dir(3).join("metadata");
     site.stop(&[3]);
@@ -44,13 +44,12 @@ fn topics_that_old_metadata_lacks_are_written_again_or_taken_over() {
     site.stop(&[3]);
     copy_folder(&site.aside("taken"), &site.folder(3, "taken"));
     site.cluster.run(&[3]);
-    site.until_logged(3, "remove its partition.metadata and restart the broker");
-    fs::remove_file(site.folder(3, "taken").join("partition.metadata")).unwrap();
+    site.until_logged(3, "belongs to topic id");
+    let moved = site.aside("taken-0");
+    fs::rename(site.folder(3, "taken"), &moved).unwrap();
     site.restart(3);
-    let advice = site.until_logged(3, "--partition taken-0");
-    site.stop(&[3]);
-    site.run(&command_in(&advice, "log repair"));
-    site.cluster.run(&[3]);
+    let dump = format!("log dump --records {}", moved.display());
+    site.produce("taken", numbers_in(&site.output(&dump).1));
     site.assert_reads("later", 30..40);
     site.assert_reads("single", 0..40);
     site.assert_all_hold("orders", &[3, 2, 1], 0..40);
