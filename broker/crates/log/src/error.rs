@@ -94,7 +94,7 @@ pub enum LogError {
         open: usize,
     },
     /// The directory belongs to another topic.
-    #[error("{} belongs to topic id {found}, not {expected}: move it away; to take over what it holds for the new topic, remove its partition.metadata and restart the broker", .path.display())]
+    #[error("{} belongs to topic id {found}, not {expected}: move it away from `data`, and restart the broker. To keep its records, produce again what `corelog log dump --records` prints of it", .path.display())]
     ForeignFolder {
         /// The partition's directory.
         path: PathBuf,

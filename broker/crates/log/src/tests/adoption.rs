@@ -295,10 +295,7 @@ fn a_directory_of_another_topic_is_rejected_until_its_metadata_is_removed() {
             panic!("a folder of another topic was opened");
         };
         let message = error.to_string();
-        assert!(
-            message.contains("remove its partition.metadata"),
-            "{message}"
-        );
+        assert!(message.contains("move it away"), "{message}");
         simulated.remove_file(&metadata).await.unwrap();
         let log = rig
             .shard
