@@ -157,8 +157,7 @@ fn a_client_that_makes_up_ids_is_found_by_its_address() {
     let sum = client(&traffic, None);
     assert_eq!(sum.address.as_deref(), Some("127.0.0.1"));
     assert!(sum.requests >= IDS - 128, "{sum:?}");
-    assert_eq!(
-        traffic.clients.iter().map(|it| it.requests).sum::<u64>(),
-        IDS
-    );
+    // If the request of `measure` was counted, the flood may have pushed it into the sum.
+    let requests: u64 = traffic.clients.iter().map(|it| it.requests).sum();
+    assert!((IDS..=IDS + 1).contains(&requests), "{requests}");
 }
