@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::process::Stdio;
+use std::thread;
 
 use corelog_client::{Admin, ClientConfig, NewTopic};
 use corelog_harness::{Cluster, copy_folder, holds_in_time, until};
@@ -317,6 +318,46 @@ fn a_mirror_that_has_deleted_what_the_source_keeps_is_not_complete() {
             "partition 0 begins at offset 2",
         );
     }
+}
+
+#[test]
+fn a_comparison_continues_after_the_records_that_either_cluster_deletes_meanwhile() {
+    let (source, target) = (
+        Site::with_topics(&["orders"]),
+        Site::start(&["log.retention.check.interval.ms=20"]),
+    );
+    let proxy = UnreliableSource::before(source.broker.process().kafka());
+    proxy.change(|it| it.is_old = true);
+    let copier = target.run_copier(&proxy.as_source);
+    target.until_copied(&source, "orders");
+    drop(copier);
+    source.run("topic delete orders");
+    source.run("topic create orders");
+    source.produce("orders", "a y");
+    let verify_during = |deletion: &dyn Fn()| {
+        let proxy = UnreliableSource::before(source.broker.process().kafka());
+        proxy.change(|it| (it.is_old, it.throttles) = (true, true));
+        let mut command = target.command(&format!(
+            "mirror verify --records --timeout=0s {}",
+            proxy.as_source
+        ));
+        let verifying = thread::spawn(move || command.output().unwrap());
+        until(|| proxy.fetches() > 0);
+        deletion();
+        proxy.change(|it| it.throttles = false);
+        String::from_utf8(verifying.join().unwrap().stdout).unwrap()
+    };
+
+    let report = verify_during(&|| drop(source.run("topic delete-records orders --before 1")));
+    assert!(report.contains("different records at offset 1"), "{report}");
+    let report = verify_during(&|| {
+        target.run("config set --topic orders retention.ms=1");
+        until(|| target.records("orders").is_empty());
+    });
+    assert!(
+        report.contains("orders") && !report.contains("cannot compare"),
+        "{report}"
+    );
 }
 
 #[test]

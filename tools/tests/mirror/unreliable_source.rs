@@ -2,6 +2,7 @@
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
@@ -40,11 +41,13 @@ pub(super) struct UnreliableSource {
     /// The option that names it as the source.
     pub(super) as_source: String,
     faults: Arc<Mutex<Faults>>,
+    fetches: Arc<AtomicUsize>,
 }
 
 struct Connection {
     port: u16,
     faults: Arc<Mutex<Faults>>,
+    fetches: Arc<AtomicUsize>,
     /// The limit of the session's last named partition.
     partition_max_bytes: i32,
 }
@@ -53,12 +56,14 @@ impl UnreliableSource {
     pub(super) fn before(broker: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (address, faults) = (listener.local_addr().unwrap(), Arc::default());
-        let shared = Arc::clone(&faults);
+        let fetches = Arc::default();
+        let shared = (Arc::clone(&faults), Arc::clone(&fetches));
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let connection = Connection {
                     port: address.port(),
-                    faults: Arc::clone(&shared),
+                    faults: Arc::clone(&shared.0),
+                    fetches: Arc::clone(&shared.1),
                     partition_max_bytes: 0,
                 };
                 thread::spawn(move || connection.relay(client, TcpStream::connect(broker)?));
@@ -67,7 +72,12 @@ impl UnreliableSource {
         Self {
             as_source: format!("--source={address}"),
             faults,
+            fetches,
         }
+    }
+
+    pub(super) fn fetches(&self) -> usize {
+        self.fetches.load(Ordering::Relaxed)
     }
 
     pub(super) fn change(&self, edit: impl FnOnce(&mut Faults)) -> Faults {
@@ -122,6 +132,7 @@ impl Connection {
                 it.encode(&mut writer, version)
             }
             KafkaApi::Fetch => {
+                self.fetches.fetch_add(1, Ordering::Relaxed);
                 let request = FetchRequest::decode(request, version).unwrap();
                 for partition in request.topics.iter().flat_map(|it| &it.partitions) {
                     self.partition_max_bytes = partition.partition_max_bytes;

@@ -1,24 +1,28 @@
 //! Compares the records of a partition in both clusters.
 //!
 //! Records are compared, and not batches, because each cluster compacts by itself. Aborted records
-//! count, and markers do not.
+//! count, and markers do not. Records that either cluster deletes meanwhile are left out.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::slice;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
-use corelog_client::{Admin, BrokerId, IsolationLevel, Offset, TopicPartition};
+use corelog_client::{
+    Admin, BrokerId, ConsumeError, ErrorCode, IsolationLevel, Offset, OffsetQuery, TopicPartition,
+};
 use corelog_protocol::record::{Record, split_batches};
 use crc32c::crc32c_append;
 use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, sleep};
 
-use super::offsets::SourceTopics;
-use super::source::Source;
+use super::offsets::{SourceTopics, own_offsets};
+use super::source::topics::OffsetSpec;
+use super::source::{Source, SourceError};
 
 /// How many offsets at an end of a log are compared. Some may be markers.
 const SAMPLE_OFFSETS: i64 = 8;
@@ -72,8 +76,34 @@ impl Compared {
     }
 
     async fn run(&self, source: &Source, topics: &SourceTopics, admin: &Admin) -> FirstDifference {
-        let Range { start, end } = self.offsets;
         let reader = SourceReader::new(source, topics, &self.partition)?;
+        let mut start = self.offsets.start;
+        loop {
+            let error = match self.run_from(start, &reader, admin).await {
+                Err(error) if is_out_of_range(&error) => error,
+                found => return found,
+            };
+            let own = own_offsets(
+                admin,
+                slice::from_ref(&self.partition),
+                OffsetQuery::Earliest,
+            )
+            .await;
+            let own = own[&self.partition].clone().map_err(anyhow::Error::msg)?;
+            match own.max(reader.log_start().await?) {
+                later if later > start => start = later,
+                _ => return Err(error),
+            }
+        }
+    }
+
+    async fn run_from(
+        &self,
+        start: Offset,
+        reader: &SourceReader<'_>,
+        admin: &Admin,
+    ) -> FirstDifference {
+        let end = self.offsets.end;
         let max_bytes = match end.distance_from(start) > SAMPLE_OFFSETS {
             true => FETCH_BYTES,
             false => SAMPLE_FETCH_BYTES,
@@ -113,6 +143,14 @@ impl Compared {
             }
         }
     }
+}
+
+fn is_out_of_range(error: &anyhow::Error) -> bool {
+    let code = match error.downcast_ref() {
+        Some(ConsumeError::Broker { code, .. }) => Some(*code),
+        _ => error.downcast_ref().and_then(SourceError::code),
+    };
+    code == Some(ErrorCode::OffsetOutOfRange)
 }
 
 /// Returns a result for each of `all`, in their order.
@@ -175,6 +213,14 @@ impl<'a> SourceReader<'a> {
             leader: Cell::new(leader),
             partition,
         })
+    }
+
+    async fn log_start(&self) -> Result<Offset, SourceError> {
+        let partitions = slice::from_ref(self.partition);
+        let listed = self
+            .source
+            .offsets(self.leader.get(), partitions, OffsetSpec::Earliest);
+        listed.await?.remove(0)
     }
 
     /// Passes on at least one batch, which must exist. Returns the offset after the last.
