@@ -72,14 +72,15 @@ class Topic:
 def topics() -> list[Topic]:
     tiered = TIERED | {"segment.bytes": str(16 << 20)}
     large = tiered | {"max.message.bytes": str(9 << 20)}
+    trickle = TIERED | {"segment.bytes": str(1 << 20)}
     compacted = {"cleanup.policy": "compact", "segment.bytes": str(1 << 20)}
     return [
         Topic("wide", {"durability": "written"}, 2000, 50, 4, [50, 300, 1100], period_s=0.1, consumers=40),
         Topic("tiered", tiered, 8, 2, 10, [9000, 15000, 24000, 41000, 99000], period_s=120, burst=300, consumers=32),
         Topic("large", large, 2, 1, 1, [8_000_000, 2_500_000], period_s=30, burst=8, consumers=16),
         Topic("compacted", compacted, 4, 2, 200, [200, 400, 700], period_s=0.3, consumers=8),
-        # Its objects are small, and get merged.
-        Topic("trickle", tiered, 4, 2, 4, [1000, 9000], period_s=0.25, consumers=4),
+        # Its objects are small, and get merged. Before that, records of waiting responses leave the disk.
+        Topic("trickle", trickle, 4, 2, 4, [1000, 9000], period_s=0.25, consumers=4),
     ]
 
 

@@ -18,10 +18,11 @@ use corelog_log::ShardLog;
 use corelog_metadata::LogId;
 use corelog_protocol::{Offset, PartitionIndex};
 use corelog_remote::{ObjectName, Trailer};
-use corelog_runtime::{Instant, Notified, Notify, Permit, Semaphore, now};
+use corelog_runtime::{Instant, Notified, Notify, Semaphore, now};
 
 use crate::readers::{Reader, Readers};
-use memory::Cached;
+pub(crate) use memory::Reservation;
+use memory::{Cached, Part};
 
 /// The least that a range counts for. It bounds their number, and so the search for one to evict.
 const RANGE_BYTES_MIN: usize = 16 << 10;
@@ -45,19 +46,14 @@ type RangeKey = (ObjectKey, Offset);
 
 pub(crate) struct Cache {
     log: ShardLog,
-    limit: usize,
-    /// One permit a byte.
-    memory: Semaphore,
-    /// Held by the first of the readers that wait for memory.
-    line: Semaphore,
+    common: Part,
+    for_small_objects: Part,
     /// The last read beside readers that wait for memory.
     contended_at: Cell<Option<Instant>>,
     pub(crate) downloads_ahead: Semaphore,
     pub(crate) readers: Readers,
     /// They do not overlap.
     ranges: RefCell<BTreeMap<RangeKey, Entry>>,
-    /// The memory of the downloaded ranges that are not in the shard's cache.
-    reserved: RefCell<BTreeMap<RangeKey, Permit>>,
     /// The sizes of the ranges that the shard's cache keeps for readers that have paused.
     paused: RefCell<BTreeMap<RangeKey, usize>>,
     /// The least recently used first.
@@ -145,16 +141,15 @@ impl Entry {
 
 impl Cache {
     pub(crate) fn new(log: ShardLog, limit: usize) -> Rc<Self> {
+        let [common, for_small_objects] = Part::divide(limit);
         Rc::new(Self {
             log,
-            limit,
-            memory: Semaphore::new(limit),
-            line: Semaphore::new(1),
+            common,
+            for_small_objects,
             contended_at: Cell::default(),
             downloads_ahead: Semaphore::new(DOWNLOADS_AHEAD_MAX),
             readers: Readers::default(),
             ranges: RefCell::default(),
-            reserved: RefCell::default(),
             paused: RefCell::default(),
             trailers: RefCell::default(),
             claimed_trailers: RefCell::default(),
@@ -165,11 +160,11 @@ impl Cache {
     }
 
     pub(crate) fn limit(&self) -> usize {
-        self.limit
+        self.common.limit + self.for_small_objects.limit
     }
 
     pub(crate) fn used_bytes(&self) -> usize {
-        self.limit - self.memory.available()
+        self.common.used_bytes() + self.for_small_objects.used_bytes()
     }
 
     pub(crate) fn contended_at(&self) -> Option<Instant> {
@@ -224,7 +219,7 @@ impl Cache {
         self.with_entry(object, offset, |it, _| {
             (it.is_awaited, it.used_at) = (false, now())
         });
-        if self.line.available() == 0 {
+        if self.common.has_line() {
             self.contended_at.set(Some(now()));
         }
     }
@@ -337,7 +332,7 @@ impl Cache {
         let mut trailers = self.trailers.borrow_mut();
         trailers.push_back((object, Rc::clone(trailer)));
         let mut bytes: usize = trailers.iter().map(|(_, it)| it.size()).sum();
-        while (bytes > self.limit / TRAILER_MEMORY_DIVISOR || trailers.len() > TRAILERS_MAX)
+        while (bytes > self.limit() / TRAILER_MEMORY_DIVISOR || trailers.len() > TRAILERS_MAX)
             && let Some((_, oldest)) = trailers.pop_front()
         {
             bytes -= oldest.size();
@@ -354,13 +349,13 @@ impl Claim {
         self.size().max(RANGE_BYTES_MIN) + self.trailer.as_ref().map_or(0, |it| it.size())
     }
 
-    pub(crate) fn complete(self, download: Download, memory: Permit) {
+    pub(crate) fn complete(self, download: Download, memory: Reservation) {
         self.cache
             .with_entry(self.object, self.offsets.start, |entry, _| {
                 (entry.download, entry.used_at) = (Some(download), now());
             });
         let key = (self.object, self.offsets.end);
-        self.cache.reserved.borrow_mut().insert(key, memory);
+        self.cache.keep(key, memory);
         self.cache.start_expiry();
     }
 }

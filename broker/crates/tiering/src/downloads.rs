@@ -7,9 +7,9 @@ use bytes::Bytes;
 use corelog_objects::{ErrorKind, StoreError};
 use corelog_protocol::Offset;
 use corelog_remote::{ObjectList, ObjectName, RemoteObject, Trailer, TrailerError};
-use corelog_runtime::{Permit, yield_now};
+use corelog_runtime::yield_now;
 
-use crate::cache::{CachedPiece, Claim, Download, Lookup, ObjectKey, Priority};
+use crate::cache::{CachedPiece, Claim, Download, Lookup, ObjectKey, Priority, Reservation};
 use crate::failure::Failure;
 use crate::leader::Leader;
 
@@ -158,7 +158,7 @@ impl Leader {
     pub(crate) async fn download(
         &self,
         claim: Claim,
-        memory: Permit,
+        memory: Reservation,
         priority: Priority,
     ) -> Result<(), Failure> {
         let (shard, name, size) = (&self.shard, claim.object.name, claim.size() as u64);

@@ -14,7 +14,7 @@
 //! | `mirroring`, `mirror_batches` | MirrorAppend: another cluster's batches |
 //! | `reversal` | truncation when a topic becomes a mirror |
 //! | `reading`, `fetch_handle` | Fetch and ListOffsets |
-//! | `record_locations`, `rereading` | the records that a waiting response has released |
+//! | `record_locations`, `rereading`, `reread_progress` | the records that a waiting response has released |
 //! | `roles` | transitions between leader and follower |
 //! | `leader_replication`, `in_sync` | serving followers; the ISR |
 //! | `following`, `follower` | truncation and appends on a follower |
@@ -64,6 +64,7 @@ mod replica_config;
 mod replication;
 mod reply;
 mod request;
+mod reread_progress;
 mod rereading;
 mod retention;
 mod reversal;
@@ -112,6 +113,7 @@ pub use request::{
     ListOffsetsOutcome, ListedOffset, OffsetSpec, Outcome, PartitionOffsets, PartitionSize,
     ProduceCommand, ProduceOutcome, Produced, ProducerDescription,
 };
+pub use reread_progress::{RecordCopy, RereadProgress, RereadStep};
 pub use shared_records::SharedRecords;
 pub use submitted::{FullMailbox, SubmittedProduce};
 pub use tiering::{HistorySource, RemoteBatches, RemoteLog, Tier};

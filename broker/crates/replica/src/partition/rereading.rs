@@ -14,17 +14,17 @@ use corelog_runtime::now;
 use corelog_types::{ApiError, TopicPartition};
 
 use super::reading::reject_read;
-use super::{FetchCommand, Partition, RecordRange, RemoteBatches, RemoteLog};
+use super::{FetchCommand, Partition, RecordCopy, RecordRange, RemoteBatches, RemoteLog};
 
 impl Partition {
-    /// Copies what is now at `range`. Returns `None` while that is being downloaded.
+    /// Copies what is now at `range`.
     #[doc(hidden)]
     pub async fn reread(
         &self,
         id: TopicPartition,
         range: &RecordRange,
         remote_log: &dyn Fn() -> Option<Rc<dyn RemoteLog>>,
-    ) -> Result<Option<Vec<u8>>, ApiError> {
+    ) -> Result<RecordCopy, ApiError> {
         let (log, length) = (&self.inner.log, range.positions.len());
         let (mut offsets, mut copy) = (range.offsets.clone(), Vec::with_capacity(length));
         while copy.len() < length
@@ -40,11 +40,17 @@ impl Partition {
                 false => remote.peek(&command, until),
             };
             let Poll::Ready(batches) = read? else {
-                return Ok(None);
+                return Ok(RecordCopy {
+                    bytes: copy,
+                    awaited: Some(offsets.start),
+                });
             };
             copy_remote(&batches, range, &mut copy);
             if batches.slices.is_empty() || batches.next_offset >= offsets.end {
-                return Ok(Some(copy));
+                return Ok(RecordCopy {
+                    bytes: copy,
+                    awaited: None,
+                });
             }
             offsets.start = batches.next_offset;
         }
@@ -60,7 +66,10 @@ impl Partition {
             }
         };
         copied.map_err(|error| reject_read(&error))?;
-        Ok(Some(copy))
+        Ok(RecordCopy {
+            bytes: copy,
+            awaited: None,
+        })
     }
 }
 

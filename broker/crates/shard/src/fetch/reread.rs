@@ -8,7 +8,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use corelog_replica::partition::{CopiedData, FetchedData, RecordLocations, RecordRange};
+use corelog_replica::partition::{
+    CopiedData, FetchedData, RecordCopy, RecordLocations, RecordRange, RereadProgress, RereadStep,
+};
 use corelog_runtime::{now, remote, sleep, spawn, timeout};
 use corelog_types::{ApiError, TopicPartition};
 use futures_util::future::LocalBoxFuture;
@@ -49,8 +51,7 @@ pub enum RereadError {
     Stopping,
 }
 
-/// `None` while the records are being downloaded, or their partition moves to another shard.
-type RereadResult = Result<Option<Bytes>, RereadError>;
+type RereadResult = Result<RecordCopy, RereadError>;
 
 impl Router {
     /// Returns the position of a copy that includes `position`, and the copy. That has about
@@ -82,48 +83,68 @@ impl Router {
         locations: &RecordLocations,
         range: &RecordRange,
     ) -> Result<FetchedData, RereadError> {
-        let (mut first_read, mut attempt) = (None, 1);
+        let mut progress = RereadProgress::new(locations, range);
+        let (mut waiting_since, mut attempt) = (None, 1);
         loop {
-            let permit = self
-                .fetch_memory()
-                .acquire_for_reread(range.positions.len());
+            let permit = self.fetch_memory().acquire_for_reread(progress.bytes());
             let permit = timeout(REREAD_TIMEOUT, permit)
                 .await
                 .map_err(|_| RereadError::NoMemory)?;
-            let began = *first_read.get_or_insert_with(now);
+            let began = *waiting_since.get_or_insert_with(now);
             let owner = self.owner_of(id);
             let has_moved = || self.shard.moves.held.contains(id) || self.owner_of(id) != owner;
-            let copy = match self.reread_once(id, locations, range).await {
-                Err(RereadError::Changed | RereadError::Unreadable(_)) if has_moved() => Ok(None),
-                copy => copy,
-            };
-            let pause = match copy {
-                Ok(Some(copy)) => {
+            let step = self
+                .copy(id, progress.rest())
+                .await
+                .map(|it| progress.add(it));
+            let error = match step {
+                Ok(RereadStep::Done(copy)) => {
                     let charge = self.shard.storage.log().charge_copy(copy.len());
                     return Ok(FetchedData::Forwarded(CopiedData::new(
-                        copy, permit, charge,
+                        copy.into(),
+                        permit,
+                        charge,
                     )));
                 }
-                Ok(None) if began.elapsed() >= REREAD_TIMEOUT => return Err(RereadError::TimedOut),
-                Ok(None) => (began.elapsed() / 4).clamp(MIN_PAUSE, MAX_PAUSE),
-                Err(RereadError::Changed | RereadError::Unreadable(_)) if attempt < ATTEMPTS => {
+                Ok(RereadStep::Advanced) => {
+                    waiting_since = None;
+                    continue;
+                }
+                Ok(RereadStep::Waiting) => None,
+                Ok(RereadStep::Changed) => {
+                    progress = RereadProgress::new(locations, range);
+                    Some(RereadError::Changed)
+                }
+                Err(error @ RereadError::Unreadable(_)) => Some(error),
+                Err(error) => return Err(error),
+            };
+            let pause = match error.filter(|_| !has_moved()) {
+                None if began.elapsed() >= REREAD_TIMEOUT => return Err(RereadError::TimedOut),
+                None => (began.elapsed() / 4).clamp(MIN_PAUSE, MAX_PAUSE),
+                Some(_) if attempt < ATTEMPTS => {
                     attempt += 1;
                     RETRY_PAUSE
                 }
-                Err(error) => return Err(error),
+                Some(error) => return Err(error),
             };
             drop(permit);
             sleep(pause).await;
         }
     }
 
-    /// The caller holds a permit for the copy.
-    pub(super) async fn reread_once(
+    /// All records, verified, unless that takes a download. The caller holds a permit for them.
+    pub(super) async fn reread_at_once(
         &self,
         id: TopicPartition,
         locations: &RecordLocations,
-        range: &RecordRange,
-    ) -> RereadResult {
+    ) -> Option<Bytes> {
+        let all = locations.range_at(0, locations.bytes());
+        let copy = self.copy(id, &all).await.ok()?.bytes;
+        locations.matches(&all, &copy).then(|| copy.into())
+    }
+
+    /// The caller holds a permit for the copy.
+    async fn copy(&self, id: TopicPartition, range: &RecordRange) -> RereadResult {
         let owner = self.owner_of(id);
         let copy = if owner == self.shard_id() {
             read(&self.shard, id, range).await?
@@ -134,13 +155,9 @@ impl Router {
             let reply = self.forward(self.shard.mesh.forwarders().unbounded(owner), message);
             reply.await.ok_or(RereadError::Stopping)??
         };
-        let Some(copy) = copy else { return Ok(None) };
         let reread_bytes = &self.shard.fetch_sessions.reread_bytes;
-        reread_bytes.update(|it| it + copy.len() as u64);
-        match locations.matches(range, &copy) {
-            true => Ok(Some(copy)),
-            false => Err(RereadError::Changed),
-        }
+        reread_bytes.update(|it| it + copy.bytes.len() as u64);
+        Ok(copy)
     }
 }
 
@@ -169,6 +186,6 @@ fn read<'a>(
         let remote_log = || shard.tiering.get()?.shared.readable_log(id, &partition);
         let copy = timeout(REREAD_TIMEOUT, partition.reread(id, range, &remote_log)).await;
         let copy = copy.map_err(|_| RereadError::TimedOut)?;
-        Ok(copy.map_err(RereadError::Unreadable)?.map(Bytes::from))
+        copy.map_err(RereadError::Unreadable)
     })
 }

@@ -273,9 +273,8 @@ impl FetchSession {
                     RecordLocations::new(|| fetched.data.slices().iter().map(|it| &it[..]));
                 fetched.data = SharedRecords::default();
                 permit = memory.acquire_bytes_until(bytes, Some(deadline)).await;
-                let all = locations.range_at(0, bytes);
                 if permit.is_some()
-                    && let Ok(Some(records)) = self.router.reread_once(id, &locations, &all).await
+                    && let Some(records) = self.router.reread_at_once(id, &locations).await
                 {
                     fetched.data = SharedRecords::Copy(records);
                 } else {

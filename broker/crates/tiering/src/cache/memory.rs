@@ -8,13 +8,20 @@
 //! A reader's turn ends early if it pauses, or if no turn has ended for 10 s. The allowed pause is
 //! 1 s at first and later 4 s, and shrinks to 0.2 s while another reader waits. A reader whose
 //! read-ahead was dropped reads eight times that amount without read-ahead.
+//!
+//! Small objects also have a part of the memory to themselves. Their readers need many of them, and
+//! would otherwise wait for a turn behind the large ranges for each.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_log::RangeEntry;
 use corelog_protocol::Offset;
-use corelog_runtime::{Charge, Instant, Permit, now, sleep, spawn, timeout};
+use corelog_runtime::{Charge, Instant, Permit, Semaphore, now, sleep, spawn, timeout};
+use futures_util::future::select;
 
 use super::{Cache, Claim, Entry, Priority, RangeKey};
 
@@ -33,6 +40,26 @@ const IDLE_FOR: Duration = Duration::from_secs(60);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Reading ahead leaves this part of the memory to the ranges that fetches await.
 const AWAITED_MEMORY_DIVISOR: usize = 8;
+/// The part of the memory for small objects, and its largest size. Two of them fit into it.
+const SMALL_MEMORY_DIVISOR: usize = 8;
+const SMALL_MEMORY_MAX: usize = 512 << 10;
+
+/// Memory for which readers wait in order of arrival.
+pub(super) struct Part {
+    pub(super) limit: usize,
+    /// One permit a byte.
+    memory: Semaphore,
+    /// Held by the first of the readers that wait for memory.
+    line: Semaphore,
+    /// The memory of the downloaded ranges that are not in the shard's cache.
+    reserved: RefCell<BTreeMap<RangeKey, Permit>>,
+}
+
+/// The memory of a range that is being downloaded.
+pub(crate) enum Reservation {
+    Common(Permit),
+    ForSmallObjects(Permit),
+}
 
 /// A range's place in the shard's cache.
 pub(super) struct Cached {
@@ -47,6 +74,27 @@ enum Usage {
     /// Read ahead, or served only in part.
     Expected,
     Awaited,
+}
+
+impl Part {
+    /// The common part, and that for small objects.
+    pub(super) fn divide(limit: usize) -> [Self; 2] {
+        let small = (limit / SMALL_MEMORY_DIVISOR).min(SMALL_MEMORY_MAX);
+        [limit - small, small].map(|limit| Self {
+            limit,
+            memory: Semaphore::new(limit),
+            line: Semaphore::new(1),
+            reserved: RefCell::default(),
+        })
+    }
+
+    pub(super) fn used_bytes(&self) -> usize {
+        self.limit - self.memory.available()
+    }
+
+    pub(super) fn has_line(&self) -> bool {
+        self.line.available() == 0
+    }
 }
 
 impl Entry {
@@ -66,24 +114,37 @@ impl Entry {
 }
 
 impl Cache {
-    /// Waits for the memory of an awaited range. One above the limit takes all of it.
-    pub(crate) async fn reserve(self: &Rc<Self>, claim: &Claim, priority: Priority) -> Permit {
+    /// Waits for the memory of an awaited range.
+    pub(crate) async fn reserve(self: &Rc<Self>, claim: &Claim, priority: Priority) -> Reservation {
+        let (bytes, small) = (claim.memory_bytes(), &self.for_small_objects);
+        let common =
+            async { Reservation::Common(self.reserve_in(&self.common, bytes, priority).await) };
+        if claim.trailer.is_some() || bytes > small.limit / 2 {
+            return common.await;
+        }
+        let small =
+            async { Reservation::ForSmallObjects(self.reserve_in(small, bytes, priority).await) };
+        select(pin!(common), pin!(small)).await.factor_first().0
+    }
+
+    /// A range above the limit of `part` takes all of it.
+    async fn reserve_in(self: &Rc<Self>, part: &Part, bytes: usize, priority: Priority) -> Permit {
         let arrived = now();
         let first = match priority {
-            Priority::InTurn => Some(self.line.acquire(1).await),
+            Priority::InTurn => Some(part.line.acquire(1).await),
             Priority::Urgent | Priority::Failover => None,
         };
-        let (bytes, began) = (claim.memory_bytes().min(self.limit), now());
+        let (bytes, began) = (bytes.min(part.limit), now());
         loop {
             let evictable = match first.is_some() && began.elapsed() < STARVED_AFTER {
                 true => Usage::Served,
                 false => Usage::Expected,
             };
-            if let Some(memory) = self.take(bytes, 0, evictable) {
+            if let Some(memory) = self.take(part, bytes, 0, evictable) {
                 return memory;
             }
             let pause = PAUSE_AND_WAIT_MAX.saturating_sub(arrived.elapsed());
-            if let Some(memory) = self.take_from_paused(bytes, pause.max(PAUSE_MIN)) {
+            if let Some(memory) = self.take_from_paused(part, bytes, pause.max(PAUSE_MIN)) {
                 return memory;
             }
             let _ = timeout(MEMORY_CHECK_INTERVAL, self.released.notified()).await;
@@ -91,56 +152,75 @@ impl Cache {
     }
 
     /// The memory for reading ahead, if nobody else needs it.
-    pub(crate) fn reserve_spare(self: &Rc<Self>, claim: &Claim) -> Option<Permit> {
-        let _first = self.line.try_acquire(1)?;
-        self.take(
-            claim.memory_bytes(),
-            self.limit / AWAITED_MEMORY_DIVISOR,
-            Usage::Served,
-        )
+    pub(crate) fn reserve_spare(self: &Rc<Self>, claim: &Claim) -> Option<Reservation> {
+        let part = &self.common;
+        let _first = part.line.try_acquire(1)?;
+        let spared = part.limit / AWAITED_MEMORY_DIVISOR;
+        self.take(part, claim.memory_bytes(), spared, Usage::Served)
+            .map(Reservation::Common)
+    }
+
+    /// Keeps the memory of a range that has arrived.
+    pub(super) fn keep(&self, key: RangeKey, memory: Reservation) {
+        let (part, permit) = match memory {
+            Reservation::Common(permit) => (&self.common, permit),
+            Reservation::ForSmallObjects(permit) => (&self.for_small_objects, permit),
+        };
+        part.reserved.borrow_mut().insert(key, permit);
     }
 
     /// Takes `bytes` if `spared` more could be had too. It moves ranges up to the usage `evictable`,
     /// the least recently used first.
-    fn take(self: &Rc<Self>, bytes: usize, spared: usize, evictable: Usage) -> Option<Permit> {
-        if self.memory.available() < bytes + spared {
-            let mut candidates = self.reservations_up_to(evictable);
+    fn take(
+        self: &Rc<Self>,
+        part: &Part,
+        bytes: usize,
+        spared: usize,
+        evictable: Usage,
+    ) -> Option<Permit> {
+        if part.memory.available() < bytes + spared {
+            let mut candidates = self.reservations_up_to(part, evictable);
             let sizes = candidates
                 .iter()
-                .map(|(.., key)| self.reserved.borrow()[key].permits());
-            if self.memory.available() + sizes.sum::<usize>() < bytes + spared {
+                .map(|(.., key)| part.reserved.borrow()[key].permits());
+            if part.memory.available() + sizes.sum::<usize>() < bytes + spared {
                 return None;
             }
             candidates.sort_unstable();
             // Evicting more than is needed saves the next small ranges this search.
-            let ample = bytes + spared + self.limit / 64;
+            let ample = bytes + spared + part.limit / 64;
             for (usage, _, key) in candidates {
                 let wanted = if usage == Usage::Served { ample } else { bytes };
-                if self.memory.available() >= wanted {
+                if part.memory.available() >= wanted {
                     break;
                 }
-                self.move_to_shard(key);
+                self.move_to_shard(part, key);
             }
         }
-        self.memory.try_acquire(bytes)
+        part.memory.try_acquire(bytes)
     }
 
     /// Moves ranges that are served, or were not read for `pause`, until `bytes` are free.
-    fn take_from_paused(self: &Rc<Self>, bytes: usize, pause: Duration) -> Option<Permit> {
-        let mut candidates = self.reservations_up_to(Usage::Awaited);
+    fn take_from_paused(
+        self: &Rc<Self>,
+        part: &Part,
+        bytes: usize,
+        pause: Duration,
+    ) -> Option<Permit> {
+        let mut candidates = self.reservations_up_to(part, Usage::Awaited);
         candidates.retain(|(usage, at, _)| *usage == Usage::Served || at.elapsed() >= pause);
         candidates.sort_unstable();
         for (.., key) in candidates {
-            if self.memory.available() < bytes {
-                self.move_to_shard(key);
+            if part.memory.available() < bytes {
+                self.move_to_shard(part, key);
             }
         }
-        self.memory.try_acquire(bytes)
+        part.memory.try_acquire(bytes)
     }
 
     /// Ends a range's reservation. It is dropped if the shard's cache has no room.
-    fn move_to_shard(self: &Rc<Self>, key: RangeKey) {
-        let Some(reserved) = self.reserved.borrow_mut().remove(&key) else {
+    fn move_to_shard(self: &Rc<Self>, part: &Part, key: RangeKey) {
+        let Some(reserved) = part.reserved.borrow_mut().remove(&key) else {
             return;
         };
         let this = Rc::downgrade(self);
@@ -180,9 +260,12 @@ impl Cache {
     async fn expire(self: Rc<Self>) {
         loop {
             sleep(EXPIRY_INTERVAL).await;
-            for (_, used_at, key) in self.reservations_up_to(Usage::Served) {
-                if used_at.elapsed() >= IDLE_FOR {
-                    self.move_to_shard(key);
+            let parts = [&self.common, &self.for_small_objects];
+            for part in parts {
+                for (_, used_at, key) in self.reservations_up_to(part, Usage::Served) {
+                    if used_at.elapsed() >= IDLE_FOR {
+                        self.move_to_shard(part, key);
+                    }
                 }
             }
             self.paused.borrow_mut().retain(|key, _| {
@@ -192,7 +275,7 @@ impl Cache {
                 is_paused
             });
             self.readers.expire(IDLE_FOR);
-            if self.reserved.borrow().is_empty()
+            if parts.iter().all(|it| it.reserved.borrow().is_empty())
                 && self.paused.borrow().is_empty()
                 && self.readers.is_empty()
             {
@@ -203,8 +286,8 @@ impl Cache {
         self.is_expiring.set(false);
     }
 
-    fn reservations_up_to(&self, most: Usage) -> Vec<(Usage, Instant, RangeKey)> {
-        let (ranges, reserved, now) = (self.ranges.borrow(), self.reserved.borrow(), now());
+    fn reservations_up_to(&self, part: &Part, most: Usage) -> Vec<(Usage, Instant, RangeKey)> {
+        let (ranges, reserved, now) = (self.ranges.borrow(), part.reserved.borrow(), now());
         let all = reserved.keys().map(|key| {
             let range = &ranges[key];
             (range.usage(key.1, now), range.used_at, *key)
