@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Stdio;
 use std::thread;
 
-use corelog_client::{Admin, ClientConfig, NewTopic};
+use corelog_client::{Admin, ClientConfig, NewTopic, Producer, ProducerRecord, Timestamp};
 use corelog_harness::{Cluster, copy_folder, holds_in_time, until};
 
 use super::Site;
@@ -323,22 +323,37 @@ fn a_mirror_that_has_deleted_what_the_source_keeps_is_not_complete() {
 #[test]
 fn a_comparison_continues_after_the_records_that_either_cluster_deletes_meanwhile() {
     let (source, target) = (
-        Site::with_topics(&["orders"]),
+        Site::start(&[]),
         Site::start(&["log.retention.check.interval.ms=20"]),
     );
+    let create_with_offset_12 = |middle: &str| {
+        source.run("topic create orders --config retention.ms=-1");
+        source.runtime.block_on(async {
+            let producer = Producer::new(&source.config()).await.unwrap();
+            for value in [&["a"; 12][..], &[middle], &["a"; 12]].concat() {
+                let record = ProducerRecord::to("orders").timestamp(Timestamp::new(1));
+                producer
+                    .send(record.value(value))
+                    .await
+                    .unwrap()
+                    .await
+                    .unwrap();
+            }
+        });
+    };
+    create_with_offset_12("b");
     let proxy = UnreliableSource::before(source.broker.process().kafka());
     proxy.change(|it| it.is_old = true);
     let copier = target.run_copier(&proxy.as_source);
     target.until_copied(&source, "orders");
     drop(copier);
     source.run("topic delete orders");
-    source.run("topic create orders");
-    source.produce("orders", "a y");
-    let verify_during = |deletion: &dyn Fn()| {
+    create_with_offset_12("c");
+    let verify_during = |options: &str, deletion: &dyn Fn()| {
         let proxy = UnreliableSource::before(source.broker.process().kafka());
         proxy.change(|it| (it.is_old, it.throttles) = (true, true));
         let mut command = target.command(&format!(
-            "mirror verify --records --timeout=0s {}",
+            "mirror verify --timeout=0s {options} {}",
             proxy.as_source
         ));
         let verifying = thread::spawn(move || command.output().unwrap());
@@ -348,9 +363,15 @@ fn a_comparison_continues_after_the_records_that_either_cluster_deletes_meanwhil
         String::from_utf8(verifying.join().unwrap().stdout).unwrap()
     };
 
-    let report = verify_during(&|| drop(source.run("topic delete-records orders --before 1")));
-    assert!(report.contains("different records at offset 1"), "{report}");
-    let report = verify_during(&|| {
+    for (options, start) in [("--records", 1), ("", 10)] {
+        let deletion = format!("topic delete-records orders --before {start}");
+        let report = verify_during(options, &|| drop(source.run(&deletion)));
+        assert!(
+            report.contains("different records at offset 12"),
+            "{report}"
+        );
+    }
+    let report = verify_during("--records", &|| {
         target.run("config set --topic orders retention.ms=1");
         until(|| target.records("orders").is_empty());
     });

@@ -40,7 +40,9 @@ pub struct Compared {
     pub partition: TopicPartition,
     pub offsets: Range<Offset>,
     /// Either cluster may lack a record that the other has.
-    pub is_compacted: bool,
+    is_compacted: bool,
+    /// Only so many are compared, from the first that neither cluster has deleted.
+    max_offsets: i64,
 }
 
 /// The first offset with different records, or why that is unknown.
@@ -61,6 +63,15 @@ struct Pending {
 }
 
 impl Compared {
+    pub fn new(partition: TopicPartition, offsets: Range<Offset>, is_compacted: bool) -> Self {
+        Self {
+            partition,
+            offsets,
+            is_compacted,
+            max_offsets: i64::MAX,
+        }
+    }
+
     /// A source that has lost its tail, or whose topic was created again, differs in these.
     pub fn last_few(mut self) -> Self {
         let start = Offset::new((self.offsets.end.get() - SAMPLE_OFFSETS).max(0));
@@ -70,8 +81,7 @@ impl Compared {
 
     /// A topic that was created again differs in these even if its mirror has continued with it.
     pub fn first_few(mut self) -> Self {
-        let end = Offset::new(self.offsets.start.get().saturating_add(SAMPLE_OFFSETS));
-        self.offsets.end = self.offsets.end.min(end);
+        self.max_offsets = SAMPLE_OFFSETS;
         self
     }
 
@@ -103,7 +113,7 @@ impl Compared {
         reader: &SourceReader<'_>,
         admin: &Admin,
     ) -> FirstDifference {
-        let end = self.offsets.end;
+        let end = Offset::new(start.get().saturating_add(self.max_offsets)).min(self.offsets.end);
         let max_bytes = match end.distance_from(start) > SAMPLE_OFFSETS {
             true => FETCH_BYTES,
             false => SAMPLE_FETCH_BYTES,

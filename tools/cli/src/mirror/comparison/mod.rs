@@ -104,11 +104,11 @@ impl Comparison<'_> {
         let mut compared = Vec::new();
         for it in partitions {
             let start = starts[&it.partition].clone().map_err(anyhow::Error::msg)?;
-            let all = Compared {
-                partition: it.partition.clone(),
-                offsets: start.max(it.start)..it.copied.min(it.end),
-                is_compacted: settings[&*it.partition.topic].config.cleanup_policy.compact,
-            };
+            let all = Compared::new(
+                it.partition.clone(),
+                start.max(it.start)..it.copied.min(it.end),
+                settings[&*it.partition.topic].config.cleanup_policy.compact,
+            );
             if !wants_all && ends.source_topics.0[&it.partition.topic].id.is_none() {
                 compared.push(all.clone().first_few());
             }

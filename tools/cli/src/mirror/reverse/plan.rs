@@ -170,10 +170,12 @@ impl<'a> Planner<'a> {
             .iter()
             .zip(&compacts_here)
             .flat_map(|(plan, compacts)| {
-                plan.partitions.iter().map(move |it| Compared {
-                    partition: it.partition.clone(),
-                    offsets: it.start..it.agreed,
-                    is_compacted: *compacts || is_compacted(&plan.name),
+                plan.partitions.iter().map(move |it| {
+                    Compared::new(
+                        it.partition.clone(),
+                        it.start..it.agreed,
+                        *compacts || is_compacted(&plan.name),
+                    )
                 })
             });
         let mut differ = self
@@ -224,14 +226,10 @@ impl<'a> Planner<'a> {
             it.partition.partition,
             Offset::MAX,
         );
-        let mut next = Compared {
-            partition: it.partition.clone(),
-            offsets: it.start..it.agreed,
-            is_compacted: true,
-        }
-        .last_few()
-        .offsets
-        .start;
+        let mut next = Compared::new(it.partition.clone(), it.start..it.agreed, true)
+            .last_few()
+            .offsets
+            .start;
         while copied.is_some() && next < it.agreed {
             let fetched = self
                 .admin
@@ -270,12 +268,7 @@ impl<'a> Planner<'a> {
         let starts = own_offsets(self.admin, &partitions, OffsetQuery::Earliest).await;
         let compared = grown.into_iter().map(|(partition, end)| {
             let offsets = starts[&partition].clone().unwrap_or_default()..end;
-            Compared {
-                partition,
-                offsets,
-                is_compacted: true,
-            }
-            .last_few()
+            Compared::new(partition, offsets, true).last_few()
         });
         match self
             .differ(compared.collect())

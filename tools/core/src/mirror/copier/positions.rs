@@ -95,11 +95,11 @@ async fn resume(copier: &Copier<'_>, probes: Vec<MirrorAppend>) {
                 let is_doubted = topics.has_id(&name.topic, id)
                     && (id.is_zero() || copier.source.hides_divergence());
                 let (start, end) = (starts[name].clone().ok()?, ends[name].clone().ok()?);
-                let compared = Compared {
-                    partition: name.clone(),
-                    offsets: start.max(mirror.log_start_offset)..end.min(mirror.end_offset),
-                    is_compacted: topic.delete_retention.is_some(),
-                };
+                let compared = Compared::new(
+                    name.clone(),
+                    start.max(mirror.log_start_offset)..end.min(mirror.end_offset),
+                    topic.delete_retention.is_some(),
+                );
                 is_doubted.then(|| compared.last_few())
             });
         let doubted = Vec::from_iter(doubted);
