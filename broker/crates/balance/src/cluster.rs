@@ -78,7 +78,7 @@ pub(crate) enum Mobility {
     /// The controller is moving it. Only a replica that is dead, or that keeps the move from
     /// completing, is replaced.
     Moving,
-    /// Its leader is changing, or its last election is unproven.
+    /// Its leader is changing, or its last election is about to be proven.
     OnlyOffDeadBrokers,
     /// An operator's reassignment is under way.
     Reassigning,

@@ -63,6 +63,11 @@ impl Disk {
         i128::from(self.usage.free_bytes) < self.bytes_at(EXHAUSTED_PERCENT).min(EXHAUSTED_BYTES)
     }
 
+    /// With a high limit near 100 %, a disk is exhausted first.
+    pub(crate) fn is_above_ceiling(&self, limits: DiskLimits) -> bool {
+        self.is_above(limits.ceiling_percent()) || self.is_exhausted()
+    }
+
     /// The use up to which copies to it complete.
     pub(crate) fn copy_limit(&self) -> i128 {
         self.bytes_at(100) - self.bytes_at(LEFT_FREE_PERCENT).min(LEFT_FREE_BYTES)

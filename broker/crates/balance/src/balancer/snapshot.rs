@@ -18,13 +18,19 @@ impl Balancer {
         let brokers = inputs.image.brokers.values();
         let brokers = brokers.map(|it| self.broker(inputs, it, disks.get(&it.id).copied()));
         let cancelled: BTreeSet<_> = cancelled.iter().map(|it| it.id).insert_all();
+        let is_full = |broker: BrokerId| {
+            let disk = disks
+                .get(&broker)
+                .filter(|_| self.measurements.has_report(broker));
+            disk.is_some_and(|it| it.is_above_ceiling(inputs.settings.disk_limits))
+        };
         let partitions = inputs.partitions().map(|(id, topic, state)| {
             let has_reported = |it: &BrokerId| self.measurements.replica(*it, id).is_some();
             let has_size = state.in_sync_replicas.iter().any(has_reported);
             let mut partition = Partition {
                 is_pinned: state.placement.is_pinned,
                 is_resting: self.is_resting(inputs, id, state),
-                mobility: mobility(state, has_size && !cancelled.contains(&id)),
+                mobility: mobility(state, has_size && !cancelled.contains(&id), &is_full),
                 ..self.measurements.partition(id, topic, state)
             };
             if state.departs_from_pin() && !is_planted(Canary::PinKeepsReplacement) {
@@ -73,14 +79,21 @@ impl Inputs {
     }
 }
 
-fn mobility(state: &PartitionImage, is_known: bool) -> Mobility {
+fn mobility(
+    state: &PartitionImage,
+    is_known: bool,
+    is_full: &dyn Fn(BrokerId) -> bool,
+) -> Mobility {
+    // An election is proven once all replicas are in sync, but one on a full disk cannot catch up.
+    let is_stuck = |it: &BrokerId| !state.in_sync_replicas.contains(it) && is_full(*it);
+    let awaits_proof = state.unproven_since().is_some() && !state.replicas.iter().any(is_stuck);
     if state.leader.is_none() {
         Mobility::Leaderless
     } else if state.is_reassigning() && state.placement.moved_by.is_none() {
         Mobility::Reassigning
     } else if !is_known {
         Mobility::NotNow
-    } else if state.successor.is_some() || state.unproven_since().is_some() {
+    } else if state.successor.is_some() || awaits_proof {
         Mobility::OnlyOffDeadBrokers
     } else if state.is_reassigning() {
         Mobility::Moving

@@ -152,10 +152,8 @@ impl Planner<'_> {
         }
     }
 
-    /// With a high limit near 100 %, a disk is exhausted first.
     fn is_above_ceiling(&self, broker: usize) -> bool {
-        let ceiling = self.cluster.disk_limits.ceiling_percent();
         self.disk(broker)
-            .is_some_and(|it| it.is_above(ceiling) || it.is_exhausted())
+            .is_some_and(|it| it.is_above_ceiling(self.cluster.disk_limits))
     }
 }

@@ -288,6 +288,30 @@ fn empty_brokers_relieve_a_cluster_whose_disks_are_all_full() {
 }
 
 #[test]
+fn an_unproven_election_keeps_replicas_on_their_full_disks_only_if_they_can_catch_up() {
+    let after_log_comparison = |mut cluster: Fixture| {
+        for partition in cluster.partitions() {
+            cluster.change(partition, |it| {
+                it.log_comparison_epoch = Some(it.leader_epoch)
+            });
+        }
+        cluster
+    };
+    assert_is_relieved(after_log_comparison(full_beside_empty(3, "2")), 2);
+
+    let mut cluster = cluster(&[""; 6], &[]);
+    for partition in cluster.create(&ROTATED.repeat(2), 85 * GIB / 6) {
+        cluster.change(partition, |it| it.in_sync_replicas.truncate(2));
+    }
+    assert!(
+        after_log_comparison(cluster)
+            .round_after(MINUTE)
+            .moves
+            .is_empty()
+    );
+}
+
+#[test]
 fn a_move_whose_remaining_replicas_have_filled_up_is_amended() {
     for empty in [1, 3] {
         let mut cluster = full_beside_empty(empty, "2");
