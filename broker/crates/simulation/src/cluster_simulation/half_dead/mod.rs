@@ -91,7 +91,7 @@ fn set_conditions(cluster: &Cluster, kind: Kind) {
 
 async fn run(cluster: &Rc<Cluster>) {
     let (kind, is_long) = (Kind::of(cluster.world.seed()), once_in(10));
-    let workload = within(
+    let mut workload = within(
         cluster,
         "the clients",
         Workload::start(cluster, kind, is_long),
@@ -101,7 +101,8 @@ async fn run(cluster: &Rc<Cluster>) {
     let mut bulk_load = None;
     if matches!(kind, Kind::SlowDisk | Kind::SlowLinks) && once_in(8) {
         bulk_load = Some(bulk_load::start(cluster, 3, bulk_load::HEAVY).await);
-        pause(3_000..5_000).await;
+        pause(1_000..3_000).await;
+        workload.measure_under_load().await;
     }
     let (expectation, fault) = kind.begin(cluster, &workload).await;
     cluster.note(format_args!("{expectation:?}"));

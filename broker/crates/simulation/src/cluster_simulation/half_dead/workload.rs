@@ -21,6 +21,9 @@ use super::super::waiting::{poll, within};
 use super::Kind;
 
 const TOPIC_NAME_BYTES_MAX: usize = 249;
+const RECORD_BYTES: usize = 100;
+/// For each partition. Only a few of them meet a batch of the bulk load.
+const SAMPLES_UNDER_LOAD: usize = 150;
 
 pub(super) struct Workload {
     state: Rc<State>,
@@ -78,7 +81,7 @@ impl Workload {
         let bytes = if kind == Kind::LargePacketsLost {
             2_000
         } else {
-            100
+            RECORD_BYTES
         };
         let samples = match (kind.bounds_p99(), is_long) {
             (false, _) => 0,
@@ -88,13 +91,7 @@ impl Workload {
         let mut latencies = Vec::new();
         for partition_id in partitions {
             let mut producer = Producer::new(client(), partition_id).await;
-            // The first batch also finds the leader and connects.
-            producer.send(bytes).await;
-            for _ in 0..samples {
-                let sent = cluster.world.age();
-                producer.send(bytes).await;
-                latencies.push(cluster.world.age() - sent);
-            }
+            latencies.extend(producer.measure(cluster, bytes, samples).await);
             tasks.push(spawn(Rc::clone(&state).produce(producer, bytes)));
         }
         pause(0..if is_long { 5_000 } else { 1_000 }).await;
@@ -104,6 +101,25 @@ impl Workload {
             tasks,
             usual_p99,
         }
+    }
+
+    /// Measures the usual latency again, because another load has begun.
+    pub(super) async fn measure_under_load(&mut self) {
+        let (cluster, mut latencies) = (&self.state.cluster, Vec::new());
+        for partition_id in self.partitions() {
+            let mut producer =
+                Producer::new(Client::persistent(cluster, 2_000), partition_id).await;
+            latencies.extend(
+                producer
+                    .measure(cluster, RECORD_BYTES, SAMPLES_UNDER_LOAD)
+                    .await,
+            );
+        }
+        self.usual_p99 = p99(latencies);
+        cluster.note(format_args!(
+            "under the load, the p99 is {:?}",
+            self.usual_p99
+        ));
     }
 
     pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionId> {
@@ -237,6 +253,18 @@ impl Producer {
             sequences,
             partition_id,
         }
+    }
+
+    async fn measure(&mut self, cluster: &Cluster, bytes: usize, samples: usize) -> Vec<Duration> {
+        // The first batch also finds the leader and connects.
+        self.send(bytes).await;
+        let mut latencies = Vec::new();
+        for _ in 0..samples {
+            let sent = cluster.world.age();
+            self.send(bytes).await;
+            latencies.push(cluster.world.age() - sent);
+        }
+        latencies
     }
 
     /// Returns when a record of this size is acknowledged at `acks=all`.
