@@ -1,5 +1,6 @@
 //! What a sequential reader costs in requests and bytes.
 
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use corelog_protocol::ErrorCode;
@@ -82,38 +83,42 @@ impl ColdTopic {
         let mut client = KafkaClient::connect(self.broker.kafka());
         while self.positions.iter().any(|it| *it < end) {
             let began = Instant::now();
-            let unread = (0..).zip(&self.positions).filter(|(_, next)| **next < end);
-            let partitions = Vec::from_iter(unread.map(|(partition, next)| FetchPartition {
-                partition,
-                fetch_offset: *next,
-                partition_max_bytes: records * (RECORD_BYTES as i32 + 100),
-                ..Default::default()
-            }));
-            let request = FetchRequest {
-                min_bytes: 1,
-                max_wait_ms: 600_000,
-                topics: vec![FetchTopic {
-                    topic: "orders",
-                    partitions,
-                    ..Default::default()
-                }],
-                ..Default::default()
-            };
-            let response: FetchResponse<'_> = client.call(KafkaApi::Fetch, 12, &request);
-            for fetched in &response.responses[0].partitions {
-                let (0, Records::Here(batches)) = (fetched.error_code, &fetched.records) else {
-                    panic!("a fetch has failed with {}", fetched.error_code);
-                };
-                let next = &mut self.positions[fetched.partition_index as usize];
-                for (offset, value) in values_in(batches) {
-                    assert_eq!(
-                        (offset.get(), value[..9].trim_end()),
-                        (*next, &*next.to_string())
-                    );
-                    *next += 1;
-                }
-            }
+            self.fetch(&mut client, end, records, 600_000);
             self.stalls += u64::from(began.elapsed() >= STALL);
+        }
+    }
+
+    fn fetch(&mut self, client: &mut KafkaClient, end: i64, records: i32, max_wait_ms: i32) {
+        let unread = (0..).zip(&self.positions).filter(|(_, next)| **next < end);
+        let partitions = Vec::from_iter(unread.map(|(partition, next)| FetchPartition {
+            partition,
+            fetch_offset: *next,
+            partition_max_bytes: records * (RECORD_BYTES as i32 + 100),
+            ..Default::default()
+        }));
+        let request = FetchRequest {
+            min_bytes: 1,
+            max_wait_ms,
+            topics: vec![FetchTopic {
+                topic: "orders",
+                partitions,
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let response: FetchResponse<'_> = client.call(KafkaApi::Fetch, 12, &request);
+        for fetched in &response.responses[0].partitions {
+            let (0, Records::Here(batches)) = (fetched.error_code, &fetched.records) else {
+                panic!("a fetch has failed with {}", fetched.error_code);
+            };
+            let next = &mut self.positions[fetched.partition_index as usize];
+            for (offset, value) in values_in(batches) {
+                assert_eq!(
+                    (offset.get(), value[..9].trim_end()),
+                    (*next, &*next.to_string())
+                );
+                *next += 1;
+            }
         }
     }
 
@@ -184,7 +189,7 @@ fn six_consumers_download_a_backlog_once_although_it_exceeds_the_memory_for_down
     topic.check_cost().unwrap();
 }
 
-/// Scenario: the last two partitions get their turn only when the first readers count as paused.
+/// Scenario: the last three partitions get their turn only when the first readers count as paused.
 #[test]
 fn readers_that_pause_give_way_and_download_nothing_again() {
     let mut topic = ColdTopic::new(10, 64, "4 MiB", "16 MiB");
@@ -192,6 +197,29 @@ fn readers_that_pause_give_way_and_download_nothing_again() {
     let downloaded = topic.count("fetch_bytes_total");
     topic.read(2, 1);
     assert_eq!(topic.count("fetch_bytes_total"), downloaded);
+}
+
+/// Scenario: large downloads that never end hold the memory, and more of them wait for it.
+#[test]
+fn a_small_object_does_not_wait_behind_large_ones() {
+    let mut topic = ColdTopic::new(10, 66, "1 MiB", "16 MiB");
+    let objects = topic.store.objects();
+    let large = Vec::from_iter(objects.iter().filter(|it| offsets_of(it) == (0..65)));
+    assert_eq!(large.len(), 10);
+    large
+        .iter()
+        .for_each(|it| std::fs::remove_file(it).unwrap());
+    assert!(
+        Command::new("mkfifo")
+            .args(large)
+            .status()
+            .unwrap()
+            .success()
+    );
+    topic.fetch(&mut KafkaClient::connect(topic.broker.kafka()), 1, 1, 0);
+    wait_until(|| topic.count("read_memory_bytes") > 6 * MIB);
+    topic.positions.fill(65);
+    topic.read(66, 1);
 }
 
 /// Scenario: a deposed leader ends a merge, of which this leader's list knows nothing.

@@ -107,8 +107,8 @@ mod tests {
         value_bytes.iter().zip(0..).map(batch).collect()
     }
 
-    /// Reads `sent` again from a cache that holds one batch of `stored` at a time.
-    fn reread(sent: &[u8], stored: &[Vec<u8>]) -> Option<Vec<u8>> {
+    /// Reads `sent` again from a cache that holds `piece` batches of `stored` at a time.
+    fn reread(sent: &[u8], stored: &[Vec<u8>], piece: i64) -> Option<Vec<u8>> {
         let (locations, mut read) = (RecordLocations::new(|| [sent].into_iter()), Vec::new());
         while read.len() < sent.len() {
             let mut progress =
@@ -120,9 +120,12 @@ mod tests {
                     progress.add(RecordCopy { bytes, awaited }),
                     RereadStep::Waiting
                 );
-                let bytes = stored[offsets.start.get() as usize].clone();
-                let awaited =
-                    Some(Offset::new(offsets.start.get() + 1)).filter(|it| *it < offsets.end);
+                let end = offsets
+                    .end
+                    .get()
+                    .min((offsets.start.get() / piece + 1) * piece);
+                let bytes = stored[offsets.start.get() as usize..end as usize].concat();
+                let awaited = Some(Offset::new(end)).filter(|it| *it < offsets.end);
                 match progress.add(RecordCopy { bytes, awaited }) {
                     RereadStep::Done(bytes) => break read.extend(bytes),
                     RereadStep::Changed => return None,
@@ -138,8 +141,10 @@ mod tests {
         let sizes = [100, 30_000, 30_000, 30_000, 200_000, 64_000, 10, 10];
         let (stored, shorter) = (batches(&sizes, 1), batches(&sizes.map(|it| it / 2), 1));
         let sent = stored.concat();
-        assert!(reread(&sent, &stored).is_some_and(|it| it == sent));
-        assert!(reread(&sent, &batches(&sizes, 2)).is_none());
-        assert!(reread(&sent, &shorter).is_none());
+        for piece in 1..=4 {
+            assert!(reread(&sent, &stored, piece).is_some_and(|it| it == sent));
+            assert!(reread(&sent, &batches(&sizes, 2), piece).is_none());
+            assert!(reread(&sent, &shorter, piece).is_none());
+        }
     }
 }
