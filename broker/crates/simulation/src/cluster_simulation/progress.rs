@@ -10,10 +10,11 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_protocol::{PartitionIndex, TopicId};
+use corelog_protocol::{BrokerId, PartitionIndex, TopicId};
 use corelog_runtime::{BLOCK, now, spawn, timeout};
 use futures_util::future::{join, join_all};
 
@@ -23,7 +24,8 @@ use super::clients::{admin, inspector, reader};
 use super::cluster::Cluster;
 use super::consumers::{self, ConsumedTopic, ConsumerOptions, Consumers};
 use super::load::{BATCH_OVERHEAD, Load};
-use super::plan::{Node, id_of};
+use super::model::PartitionId;
+use super::plan::{Node, id_of, node_of};
 use super::random::{any, draw, once_in, pause, pick};
 use super::waiting::{poll, within};
 
@@ -100,6 +102,27 @@ pub(super) async fn check_under_permanent_fault(cluster: &Rc<Cluster>) {
         join(load, must_stop(cluster, node)).await;
     }
     consumers.finish().await;
+}
+
+/// A shard takes 15 s to create 10,000 logs on a simulated disk, and replicates none of them meanwhile.
+async fn until_created(cluster: &Cluster, partitions: &[PartitionId]) {
+    for &id in partitions {
+        let path = PathBuf::from(format!("data/{TOPIC}-{}/partition.metadata", id.1));
+        let replicas = cluster.state(id).unwrap().replicas;
+        let has_log = |it: &BrokerId| {
+            cluster
+                .machine(node_of(*it))
+                .disk()
+                .contents(&path)
+                .is_some()
+        };
+        within(
+            cluster,
+            "a partition's logs",
+            poll(5..10, &|| replicas.iter().all(has_log)),
+        )
+        .await;
+    }
 }
 
 fn start_consumers(
@@ -205,8 +228,9 @@ impl Producers {
             .to_string();
         let configs = [("segment.bytes", &*bytes), ("max.message.bytes", &*bytes)];
         let topic = admin::plain_topic(TOPIC, load.partitions as i32, 3, &configs);
-        let producers = within(cluster, "a topic and its producers", async {
-            admin::set_up(&mut Client::new(cluster), vec![topic]).await;
+        let partitions = admin::set_up(&mut Client::new(cluster), vec![topic]).await;
+        until_created(cluster, &partitions).await;
+        let producers = within(cluster, "the topic's producers", async {
             poll(5..10, &|| inspector::is_complete(cluster)).await;
             let producers = (0..load.connections).map(async |_| {
                 let mut client = Client::new(cluster);
