@@ -101,7 +101,7 @@ mod tests {
             let value = vec![filler; bytes];
             batch
                 .append(Timestamp::new(0), None, Some(&value), &[])
-                .unwrap();
+                .expect("the batch has room");
             [&offset.to_be_bytes(), &batch.finish(None)[8..]].concat()
         };
         value_bytes.iter().zip(0..).map(batch).collect()
