@@ -392,6 +392,37 @@ fn lines_are_read_from_the_place_asked_for() {
 }
 
 #[test]
+fn consume_names_records_that_were_deleted_ahead_of_it_and_can_skip_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(dir.path());
+    broker.run(&["topic", "create", "orders", "--partitions", "1"]);
+    produce(&broker, &["orders"], "a\n");
+    let remedy = ["-X", "auto.offset.reset=earliest"];
+    let [strict, mut skipping] = [&[][..], &remedy].map(|flags| {
+        let mut command = broker.corelog(&[&["consume", "orders"], flags].concat());
+        command.stderr(Stdio::piped());
+        let mut consuming = Running::start(command);
+        assert_eq!(consuming.next_line(), "a");
+        consuming.signal("STOP");
+        consuming
+    });
+    // The fetches that wait at the broker may get the first of these.
+    for line in ["b\n", "c\n", "d\n", "e\n"] {
+        produce(&broker, &["orders"], line);
+    }
+    broker.run(&["topic", "delete-records", "orders", "--before", "4"]);
+
+    strict.signal("CONT");
+    let (code, message) = strict.fail();
+    assert_eq!(code, Some(1));
+    let cause = "was deleted before it was read, and the log now begins at 4";
+    assert!(message.contains(cause), "{message}");
+    assert!(message.ends_with(&remedy.join(" ")), "{message}");
+    skipping.signal("CONT");
+    while skipping.next_line() != "e" {}
+}
+
+#[test]
 fn keys_are_split_from_lines_and_printed() {
     let dir = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(dir.path());

@@ -10,12 +10,13 @@ mod selection;
 mod template;
 
 use std::process::ExitCode;
+use std::slice;
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{anyhow, bail};
 use corelog_client::{
-    Admin, ClientConfig, ConnectError, Consumer, ConsumerRecord, Offset, SeekTo, Timestamp,
-    TopicPartition,
+    Admin, ClientConfig, ConnectError, ConsumeError, Consumer, ConsumerRecord, Offset, SeekTo,
+    Timestamp, TopicPartition,
 };
 use futures_util::future::LocalBoxFuture;
 
@@ -102,7 +103,11 @@ async fn consume(
     let mut unread = partitions;
     while left > 0 && !printer.has_timed_out() && !is_at_end(&consumer, ends.as_ref(), &mut unread)?
     {
-        for batch in consumer.poll_batches(POLL, BATCHES_PER_POLL).await? {
+        let batches = match consumer.poll_batches(POLL, BATCHES_PER_POLL).await {
+            Ok(batches) => batches,
+            Err(error) => return Err(explain(error, &consumer).await),
+        };
+        for batch in batches {
             if left == 0 {
                 break;
             }
@@ -126,6 +131,20 @@ async fn consume(
         printer.flush().await?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Names the cause and the remedy if the log start offset has passed the consumer.
+async fn explain(error: ConsumeError, consumer: &Consumer) -> anyhow::Error {
+    if let ConsumeError::OffsetOutOfRange { partition, offset } = &error
+        && let Ok(starts) = consumer.beginning_offsets(slice::from_ref(partition)).await
+        && let Some(start) = starts.get(partition).filter(|start| *start > offset)
+    {
+        return anyhow!(
+            "{partition}: offset {offset} was deleted before it was read, and the log now begins at \
+             {start}. To skip deleted records, pass -X auto.offset.reset=earliest"
+        );
+    }
+    error.into()
 }
 
 /// An admin client with a shorter timeout than the consumer's.
