@@ -76,6 +76,9 @@ class MixedLoad:
         self._producers.stop()
 
     def finish(self) -> str:
+        # Retention would overtake the readers that begin at the partitions' starts.
+        for topic in TOPICS:
+            self._cluster.corelog("config", "set", "--topic", topic.name, "retention.ms=-1")
         again = self.read_again(*TOPICS)
         self._consumers.raise_errors()
         self._consumers.stop()
