@@ -39,6 +39,35 @@ async fn brokers_of_unequal_shard_counts_move_partitions_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_topics_counters_do_not_fall_when_a_partition_moves() {
+    let cluster = Cluster::start(1, FIXED_LEADERS);
+    let admin = Admin::new(&config(&cluster)).await.unwrap();
+    let topic = NewTopicBuilder::new("orders", 2).build();
+    assert!(admin.create_topics(&[topic]).await.unwrap()[0].is_ok());
+    let producer = Producer::new(&config(&cluster)).await.unwrap();
+    let partitions = [0, 1].map(PartitionIndex::new);
+    let produced = || {
+        let metrics = cluster.broker(1).metrics();
+        metrics.sum("corelog_topic_produce_records_total", "topic=\"orders\"")
+    };
+    for round in 1..=3 {
+        let shard = ShardId::new(round % 2);
+        move_and_wait(&admin, &[ShardMove::new("orders", partitions[0], shard)]).await;
+        assert_eq!(produced(), f64::from(2 * (round - 1)));
+        for partition in partitions {
+            let record = ProducerRecord::to("orders").partition(partition);
+            producer
+                .send(record.value("x"))
+                .await
+                .unwrap()
+                .await
+                .unwrap();
+        }
+        assert_eq!(produced(), f64::from(2 * round));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_balancer_spreads_a_crowded_shard_unless_it_is_paused() {
     let settings =
         "balance.interval.ms = 10\nbalance.stable.after.ms = 0\nbalance.backoff.ms = 0\n";

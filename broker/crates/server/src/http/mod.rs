@@ -171,16 +171,15 @@ async fn metrics(
 }
 
 async fn metrics_text(snapshots: &StatsCollector, is_summed: bool) -> String {
-    let ((page, cluster, troubles), lags, group_lags) =
+    let ((page, node), lags, group_lags) =
         join3(snapshots.page(), snapshots.lags(), snapshots.group_lags()).await;
     let node = NodeStats {
-        cluster,
-        findings: Some(troubles.iter().map(|it| it.kind).collect()),
         ports: snapshots.ports(),
         memory: snapshots.memory(),
         lags,
         group_lags,
         summed: is_summed.then(|| snapshots.last_snapshots()),
+        ..node
     };
     encode_page(page, node, revision_of(snapshots.version))
 }

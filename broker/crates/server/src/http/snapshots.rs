@@ -7,8 +7,8 @@ use corelog_protocol::ShardId;
 use corelog_runtime::Progress;
 use corelog_runtime::remote::ReplyReceiver;
 use corelog_telemetry::metrics::{
-    ClusterSnapshot, FollowerLags, GroupLags, MemoryStats, Page, PortStats, ShardSnapshot,
-    ShardStats, Times,
+    ClusterSnapshot, FollowerLags, GroupLags, MemoryStats, NodeStats, Page, PortStats,
+    ShardSnapshot, ShardStats, Times, TopicTraffic,
 };
 use corelog_telemetry::{Trouble, TroubleKind};
 use futures_util::future::{join_all, join3};
@@ -62,9 +62,13 @@ pub(super) struct StatsCollector {
     series_max: usize,
     start: Progress,
     ask: Box<dyn StatsSource>,
-    /// By shard.
-    last_stats: Mutex<Vec<CachedStats>>,
+    last_stats: Mutex<LastStats>,
     audit_losses: Mutex<AuditLosses>,
+}
+
+struct LastStats {
+    shards: Vec<CachedStats>,
+    closed_traffic: TopicTraffic,
 }
 
 /// A shard's last reported values for the metrics that are summed across shards.
@@ -73,6 +77,8 @@ struct CachedStats {
     snapshot: Option<Arc<ShardSnapshot>>,
     request_times: Arc<Times>,
     figures: Arc<ShardStats>,
+    /// The uptime when `figures` were requested.
+    requested_at: Duration,
 }
 
 #[derive(Default)]
@@ -100,7 +106,10 @@ impl StatsCollector {
             start,
             ask: Box::new(ask),
             audit_losses: Mutex::default(),
-            last_stats: Mutex::new(vec![CachedStats::default(); shards]),
+            last_stats: Mutex::new(LastStats {
+                shards: vec![CachedStats::default(); shards],
+                closed_traffic: TopicTraffic::default(),
+            }),
         }
     }
 
@@ -173,36 +182,45 @@ impl StatsCollector {
     }
 
     /// Collects the data for `/metrics`. Sums use the last known values of an unresponsive shard.
-    pub(super) async fn page(&self) -> (Page, Option<ClusterSnapshot>, Vec<Trouble>) {
+    pub(super) async fn page(&self) -> (Page, NodeStats) {
+        let requested_at = self.begun.elapsed();
         let figures = self.query_all(|shard| self.ask.figures(shard));
         let (collected, figures, cluster) = join3(self.collect(), figures, self.cluster()).await;
         let troubles = self.troubles(&collected, cluster.clone());
-        let cached = {
-            let last_stats = self.last_stats.lock();
-            let mut cached = last_stats.unwrap_or_else(PoisonError::into_inner);
-            for snapshot in &collected.shards {
-                let cached = &mut cached[usize::from(snapshot.shard.get())];
-                // A concurrent request may have stored a later snapshot.
-                if cached
-                    .snapshot
-                    .as_ref()
-                    .is_none_or(|it| it.cpu_time <= snapshot.cpu_time)
-                {
-                    cached.request_times = Arc::new(snapshot.request_times.clone());
-                    cached.snapshot = Some(Arc::new(snapshot.clone()));
-                }
+        let mut last = self
+            .last_stats
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let LastStats {
+            shards,
+            closed_traffic,
+        } = &mut *last;
+        // A concurrent request may have stored later values.
+        for snapshot in &collected.shards {
+            let cached = &mut shards[usize::from(snapshot.shard.get())];
+            if (cached.snapshot.as_ref()).is_none_or(|it| it.cpu_time <= snapshot.cpu_time) {
+                cached.request_times = Arc::new(snapshot.request_times.clone());
+                cached.snapshot = Some(Arc::new(snapshot.clone()));
             }
-            for (cached, figures) in cached.iter_mut().zip(figures) {
-                if let Ok(figures) = figures {
-                    cached.figures = Arc::new(figures);
-                }
+        }
+        for (cached, figures) in shards.iter_mut().zip(figures) {
+            if let Ok(figures) = figures
+                && cached.requested_at <= requested_at
+            {
+                closed_traffic.add_decrease(&cached.figures, &figures);
+                (cached.figures, cached.requested_at) = (Arc::new(figures), requested_at);
             }
-            cached.clone()
-        };
-        let (request_times, figures) = cached
-            .into_iter()
-            .map(|cached| (cached.request_times, cached.figures))
+        }
+        let (request_times, figures): (_, Vec<_>) = (shards.iter())
+            .map(|it| (Arc::clone(&it.request_times), Arc::clone(&it.figures)))
             .unzip();
+        closed_traffic.retain_reported(&figures);
+        let node = NodeStats {
+            cluster,
+            findings: Some(troubles.iter().map(|it| it.kind).collect()),
+            closed_traffic: closed_traffic.clone(),
+            ..NodeStats::default()
+        };
         let page = Page {
             uptime: self.begun.elapsed(),
             shards: collected.shards,
@@ -211,7 +229,7 @@ impl StatsCollector {
             figures,
             series_max: self.series_max,
         };
-        (page, cluster, troubles)
+        (page, node)
     }
 
     /// All that is wrong with this node, also while it starts.
@@ -233,7 +251,7 @@ impl StatsCollector {
             .last_stats
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        let all: Option<_> = cached.iter().map(|it| it.snapshot.clone()).collect();
+        let all: Option<_> = cached.shards.iter().map(|it| it.snapshot.clone()).collect();
         all.unwrap_or_default()
     }
 

@@ -18,6 +18,7 @@ mod shard_metrics;
 mod shard_sums;
 mod stats;
 mod table;
+mod topic_traffic;
 
 use exposition::{Exposition, Labeled};
 
@@ -35,3 +36,4 @@ pub use stats::{
     CommittedOffset, ForwardedFetchStats, GroupLags, PartitionStats, Sent, ShardStats,
 };
 pub use table::AddMetric;
+pub use topic_traffic::TopicTraffic;

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use corelog_protocol::{Offset, PartitionIndex};
 
 use super::stats::Lags;
-use super::{Exposition, GroupLags, PartitionStats, ShardStats};
+use super::topic_traffic::Traffic;
+use super::{Exposition, GroupLags, PartitionStats, ShardStats, TopicTraffic};
 use crate::metrics;
 use crate::printable::printable_label;
 
@@ -18,6 +19,7 @@ const SERIES_PER_PARTITION: usize = 3;
 #[derive(Debug, Default)]
 pub(super) struct NamedSeries {
     topics: BTreeMap<Arc<str>, Vec<PartitionStats>>,
+    traffic: TopicTraffic,
     groups: GroupLags,
     /// The topics that get per-partition series.
     by_partition: BTreeMap<Arc<str>, Vec<PartitionStats>>,
@@ -46,10 +48,11 @@ impl SeriesBudget {
 }
 
 impl NamedSeries {
-    /// Merges the shards' stats. The series budget goes to topics first, then groups, then
-    /// partitions.
+    /// Merges the shards' stats, and adds their counters to `traffic`. The series budget goes to
+    /// topics first, then groups, then partitions.
     pub(super) fn new(
         shards: &[Arc<ShardStats>],
+        mut traffic: TopicTraffic,
         mut groups: GroupLags,
         series_max: usize,
     ) -> Self {
@@ -61,15 +64,8 @@ impl NamedSeries {
         for partitions in topics.values_mut() {
             partitions.sort_unstable_by_key(|it| it.partition);
         }
-        for of in shards.iter().flat_map(|shard| &shard.sent_elsewhere) {
-            let Some(partitions) = topics.get_mut(&of.topic) else {
-                continue;
-            };
-            let found = partitions.binary_search_by_key(&of.partition, |it| it.partition);
-            if let Ok(found) = found {
-                partitions[found].fetch_bytes += of.sent.bytes;
-                partitions[found].fetch_records += of.sent.records;
-            }
+        for shard in shards {
+            traffic.add(shard);
         }
         let local = std::mem::take(&mut groups.of_local_replicas);
         for at in shards.iter().flat_map(|it| &it.committed).chain(&local) {
@@ -94,6 +90,7 @@ impl NamedSeries {
         by_partition.retain(|_, partitions| budget.take(SERIES_PER_PARTITION * partitions.len()));
         Self {
             topics,
+            traffic,
             groups,
             by_partition,
             left_out: [
@@ -109,16 +106,16 @@ impl NamedSeries {
         metrics! {
             to page;
             /// Bytes of record batches appended to a topic.
-            counter topic_produce_bytes by (topic) = self.sums(|it| it.produce_bytes);
+            counter topic_produce_bytes by (topic) = self.counters(|it| it.produce_bytes);
             /// Records appended to a topic.
-            counter topic_produce_records by (topic) = self.sums(|it| it.produce_records);
+            counter topic_produce_records by (topic) = self.counters(|it| it.produce_records);
             /// Bytes of record batches of a topic sent to readers.
-            counter topic_fetch_bytes by (topic) = self.sums(|it| it.fetch_bytes);
+            counter topic_fetch_bytes by (topic) = self.counters(|it| it.fetch_bytes);
             /// Records of a topic sent to readers. Those that compaction removed count among them.
-            counter topic_fetch_records by (topic) = self.sums(|it| it.fetch_records);
+            counter topic_fetch_records by (topic) = self.counters(|it| it.fetch_records);
             /// What a topic holds. If it grows without end: retention.ms and retention.bytes bound
             /// it.
-            gauge topic_size_bytes by (topic) = self.sums(|it| it.size_bytes);
+            gauge topic_size_bytes by (topic) = self.sizes();
             /// The first offset that a partition still has.
             gauge partition_log_start_offset by (topic, partition) =
                 self.each(&|it| offset(it.log_start_offset));
@@ -143,9 +140,14 @@ impl NamedSeries {
         }
     }
 
-    fn sums(&self, value: fn(&PartitionStats) -> u64) -> impl Iterator<Item = (&str, u64)> {
+    fn counters(&self, value: fn(Traffic) -> u64) -> impl Iterator<Item = (&str, u64)> {
+        let topics = self.topics.keys();
+        topics.map(move |topic| (&**topic, value(self.traffic.of(topic))))
+    }
+
+    fn sizes(&self) -> impl Iterator<Item = (&str, u64)> {
         let topics = self.topics.iter();
-        topics.map(move |(topic, partitions)| (&**topic, partitions.iter().map(value).sum()))
+        topics.map(|(topic, all)| (&**topic, all.iter().map(|it| it.size_bytes).sum()))
     }
 
     fn each(
@@ -204,7 +206,12 @@ mod tests {
     }
 
     fn named_series<const N: usize>(shards: [ShardStats; N], series_max: usize) -> NamedSeries {
-        NamedSeries::new(&shards.map(Arc::new), GroupLags::default(), series_max)
+        NamedSeries::new(
+            &shards.map(Arc::new),
+            TopicTraffic::default(),
+            GroupLags::default(),
+            series_max,
+        )
     }
 
     #[test]

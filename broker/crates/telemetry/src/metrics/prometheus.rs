@@ -12,7 +12,7 @@ use super::shard_metrics::LabeledSnapshot;
 use super::shard_sums::{self, Combine};
 use super::{
     AddMetric, ClusterSnapshot, Exposition, Findings, FollowerLags, GroupLags, HistogramSnapshot,
-    Labeled, MemoryStats, PortStats, RequestKind, ShardSnapshot, ShardStats,
+    Labeled, MemoryStats, PortStats, RequestKind, ShardSnapshot, ShardStats, TopicTraffic,
 };
 use crate::metrics;
 
@@ -46,6 +46,8 @@ pub struct NodeStats {
     pub memory: Option<MemoryStats>,
     pub lags: FollowerLags,
     pub group_lags: GroupLags,
+    /// What was counted on replicas that have closed since.
+    pub closed_traffic: TopicTraffic,
     /// If set, the page has the sums of these snapshots instead of a series for each shard.
     pub summed: Option<Vec<Arc<ShardSnapshot>>>,
 }
@@ -53,7 +55,12 @@ pub struct NodeStats {
 /// Renders `/metrics`. Most metrics have a `shard` label; an unresponsive shard appears only in
 /// `shard_up`.
 pub fn encode_page(page: Page, node: NodeStats, revision: &'static str) -> String {
-    let named = NamedSeries::new(&page.figures, node.group_lags, page.series_max);
+    let named = NamedSeries::new(
+        &page.figures,
+        node.closed_traffic,
+        node.group_lags,
+        page.series_max,
+    );
     let uptime = page.uptime;
     let shards = Shards {
         responsive: page.shards,
