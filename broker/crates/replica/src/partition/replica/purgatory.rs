@@ -113,7 +113,12 @@ impl<P> Replica<P> {
         if acks == Acks::All {
             self.check_min_isr()?;
         }
-        self.rules.check(origin, batches, now)
+        let checked = self.rules.check(origin, batches, now)?;
+        // They wait for the ISR at any `acks`.
+        if checked.has_transactional {
+            self.check_min_isr()?;
+        }
+        Ok(checked)
     }
 
     /// Checks that another cluster's batches may be appended now. That cluster has validated them.

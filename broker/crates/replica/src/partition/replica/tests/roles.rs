@@ -1,6 +1,9 @@
 //! Replication and role changes with two replicas.
 
-use corelog_protocol::{BrokerId, RouteHint, ShardId};
+use corelog_protocol::record::{BatchBuilder, ProducerStamp};
+use corelog_protocol::{
+    BrokerId, Compression, ProducerEpoch, ProducerId, RouteHint, Sequence, ShardId,
+};
 
 use super::purgatory::retry_of;
 use super::*;
@@ -111,7 +114,7 @@ fn acks_1_waits_for_this_disk_and_acks_all_for_both() {
 }
 
 #[test]
-fn below_the_minimum_only_acks_all_is_rejected() {
+fn below_the_minimum_only_acks_all_and_transactions_are_rejected() {
     let mut fixture = Fixture::replicated();
     fixture.assign(&Assignment {
         min_in_sync: 2,
@@ -129,6 +132,22 @@ fn below_the_minimum_only_acks_all_is_rejected() {
         ErrorCode::NotEnoughReplicas
     );
     assert!(check(Acks::Leader).is_ok());
+    let mut builder = BatchBuilder::new(Compression::None, 128);
+    builder.append(NOW, Some(b"key"), None, &[]).unwrap();
+    let transactional = builder.finish(Some(ProducerStamp {
+        id: ProducerId::new(1),
+        epoch: ProducerEpoch::new(0),
+        base_sequence: Sequence::new(0),
+        transactional: true,
+    }));
+    let checked = (fixture.replica).check_append(
+        None,
+        AppendOrigin::Client,
+        Acks::Leader,
+        &transactional,
+        NOW,
+    );
+    assert_eq!(checked.unwrap_err().code, ErrorCode::NotEnoughReplicas);
     fixture.append(1, 5, Acks::Leader);
     assert_eq!(
         (completed(&fixture.synced_to(105)), fixture.high_watermark()),
