@@ -32,6 +32,8 @@ use crate::http::max_http_connections;
 const EXECUTOR_FILES: u64 = 8;
 /// Descriptors for the HTTP thread, the metadata thread, and reads of `/proc` and `/sys`.
 const PROCESS_FILES: u64 = 16 + EXECUTOR_FILES;
+/// Between two shards: one connection for requests, and one for each priority of replication.
+const SHARD_PAIR_FILES: usize = 4;
 /// Caps the peers' fraction of all descriptors. They seldom need their theoretical maximum.
 const PEER_FILES_DIVISOR: u64 = 8;
 /// The segments' fraction of the remaining descriptors.
@@ -218,10 +220,10 @@ impl Files {
         let kafka_nodes = Nodes::count(config, u16::try_from(shards).unwrap_or(u16::MAX));
         let listening = config.listeners_for_kafka().len() * usize::from(kafka_nodes)
             + config.listeners_for_native().len();
-        // Per listed node and direction: one connection per pair of shards, plus the metadata
+        // Per listed node and direction: the connections of each pair of shards, plus the metadata
         // thread's.
         let nodes = config.cluster_nodes.len().max(config.listed_controllers());
-        let of_peers = (2 * nodes * (shards * shards + 2)) as u64;
+        let of_peers = (2 * nodes * (SHARD_PAIR_FILES * shards * shards + 2)) as u64;
         let of_peers =
             of_peers.min(limit / PEER_FILES_DIVISOR) + u64::from(config.peer_listen.is_some());
         let others = |limit| {
