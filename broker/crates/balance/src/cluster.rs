@@ -69,6 +69,8 @@ pub struct Partition {
     /// It was moved a short while ago, and does not move to even out counts or leaders.
     pub(crate) is_resting: bool,
     pub(crate) mobility: Mobility,
+    /// Its last election is unproven, so a removed replica that is not in sync goes to quarantine.
+    pub(crate) is_unproven: bool,
 }
 
 /// Which rules may move a partition, whatever its pin.
@@ -162,6 +164,7 @@ impl Partition {
             pinned_to: Replicas::new(),
             is_resting: false,
             mobility: Mobility::Any,
+            is_unproven: false,
         }
     }
 }

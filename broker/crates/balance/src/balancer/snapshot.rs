@@ -30,6 +30,7 @@ impl Balancer {
             let mut partition = Partition {
                 is_pinned: state.placement.is_pinned,
                 is_resting: self.is_resting(inputs, id, state),
+                is_unproven: state.unproven_since().is_some(),
                 mobility: mobility(state, has_size && !cancelled.contains(&id), &is_full),
                 ..self.measurements.partition(id, topic, state)
             };

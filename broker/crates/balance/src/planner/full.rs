@@ -38,8 +38,12 @@ impl Planner<'_> {
         let held = self.smallest_first(|it| {
             self.assignments[it].contains(&broker) && self.may_move(BalanceRule::Full, it)
         });
+        // A replica in quarantine keeps its space, so those that would go there come last.
+        let (kept, freed): (Vec<_>, Vec<_>) = held.into_iter().rev().partition(|it| {
+            self.cluster.partitions[*it].is_unproven && !self.will_be_in_sync(*it, broker)
+        });
         let mut has_changed = false;
-        for partition in held.into_iter().rev() {
+        for partition in freed.into_iter().chain(kept) {
             if self.loads.stays_above(broker, percent)
                 && let Some(after) = self.off_full_disk(partition, broker)
             {

@@ -312,6 +312,19 @@ fn an_unproven_election_keeps_replicas_on_their_full_disks_only_if_they_can_catc
 }
 
 #[test]
+fn a_full_disk_keeps_a_replica_that_would_go_to_quarantine_if_others_free_enough() {
+    let mut cluster = cluster(&[""; 6], &[]);
+    let behind = cluster.create(&[[2, 3, 1]], 30 * GIB)[0];
+    cluster.change(behind, |it| {
+        it.in_sync_replicas.truncate(2);
+        it.log_comparison_epoch = Some(it.leader_epoch);
+    });
+    cluster.create(&[[1]; 7], 10 * GIB);
+    assert!(!cluster.round_after(MINUTE).moves.is_empty());
+    assert!(!cluster.state(behind).is_reassigning());
+}
+
+#[test]
 fn a_move_whose_remaining_replicas_have_filled_up_is_amended() {
     for empty in [1, 3] {
         let mut cluster = full_beside_empty(empty, "2");
