@@ -33,7 +33,9 @@ file.bytes = \"256 MiB\"
 - **Flags**: `--set log.segment.bytes=1GiB` for any setting. `--data-dir`, `--listen`, `--kafka-listen`,
   `--http-listen`, `--cores`, `--broker-id` and `--cluster-nodes` are short for the most used ones.
 - **Units**: bytes may have `KiB`, `MiB`, `GiB` or `TiB`; durations `ms`, `s`, `min`, `h` or `d`;
-  microseconds `us`, `ms` or `s`. Where -1 bytes means no limit, so does any negative number.
+  microseconds `us`, `ms` or `s`.
+- **No limit**: a value after a range, -1 or 2^63-1, means no limit unless the description gives it another meaning.
+  Any negative size counts as that -1.
 - **Lists** are separated by commas, except `super.users`. An empty value restores a default of *not set*.
 
 `--print-config` shows the result. Dynamic settings, made with `corelog config set` or `kafka-configs.sh`, override all three and
@@ -42,7 +44,7 @@ survive restarts; `corelog config describe --broker 1` shows them.
 [Kafka's names, files and variables](moving_from_kafka.md#settings) work too. Outside those, an unknown name fails startup,
 as an invalid value does. In `group.share.*` and `errors.deadletterqueue.*`, both are ignored with a warning.
 The variables that Kubernetes makes for services are ignored. `CORELOG_BROKERS`,
-`CORELOG_CLIENT_CONFIG`, `CORELOG_STORE_CONFIG` and `CORELOG_LOG` are variables of the command line, and those that begin with `CORELOG_TEST_` are for tests.
+`CORELOG_CLIENT_CONFIG`, `CORELOG_STORE_CONFIG` and `CORELOG_LOG` are variables of the command line, `CORELOG_KAFKA_ENVIRONMENT=false` turns off the `KAFKA_…` variables, and those that begin with `CORELOG_TEST_` are for tests.
 ";
 
 /// The page's sections. A broker setting goes into the first that lists its name or a prefix of it.
@@ -289,7 +291,7 @@ fn range(allowed: Allowed) -> String {
     }
     if let Some(unlimited) = allowed.unlimited() {
         let unlimited = short(unlimited.to_string(), allowed);
-        range.push_str(&format!("; {unlimited}: no limit"));
+        range.push_str(&format!(", or {unlimited}"));
     }
     range
 }

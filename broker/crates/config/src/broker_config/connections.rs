@@ -88,7 +88,7 @@ macro_rules! append_rows {
             socket_receive_buffer_bytes: Option<ByteSize> = None,
             Allowed::bytes(ByteSize::bytes(0), ByteSize::bytes(i32::MAX as u64)).or_unlimited(-1);
 
-        /// `SO_RCVBUF` of the connections between brokers' shards.
+        /// `SO_RCVBUF` of the connections between brokers' shards. With -1, Linux tunes it.
         "replica.socket.receive.buffer.bytes" =>
             replica_socket_receive_buffer_bytes: Option<ByteSize> = None,
             Allowed::bytes(ByteSize::bytes(0), ByteSize::bytes(i32::MAX as u64)).or_unlimited(-1);

@@ -105,7 +105,7 @@ macro_rules! append_rows {
             auto_create_topics_enable: bool = true,
             Allowed::Boolean;
 
-        /// The listener for `/metrics`, `/health` and `/ready`. Port 0 picks a free port.
+        /// The listener for `/metrics`, `/health`, `/live` and `/ready`. Port 0 picks a free port.
         "http.listen" =>
             http_listen: ListenAddress = ListenAddress::new("127.0.0.1", 9191),
             Allowed::Text("HOST:PORT");

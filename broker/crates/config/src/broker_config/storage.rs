@@ -72,9 +72,9 @@ macro_rules! append_rows {
             Allowed::blocks(ByteSize::mib(4), ByteSize::gib(16));
 
         /// The most that all shards' journals take together, unless `journal.file.bytes` is set. Files
-        /// stay at 4 MiB or more. Each shard's page cache ring takes as much as one to three more files.
-        /// The default grows to an eighth of the disk, within a quarter of its free space, unless
-        /// `journal.recovery.ms` is set.
+        /// stay at 4 MiB or more. Each shard's page cache ring takes as much as one to three more files,
+        /// and at most 192 MiB. The default grows to an eighth of the disk, within a quarter of its free
+        /// space, unless `journal.recovery.ms` is set.
         "journal.bytes" =>
             journal_bytes: ByteSize = ByteSize::gib(2),
             Allowed::bytes(ByteSize::mib(8), ByteSize::gib(1024));

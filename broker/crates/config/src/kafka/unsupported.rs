@@ -75,7 +75,7 @@ pub(crate) const ALL: &[Unsupported] = &[
     Unsupported {
         names: &[crate::remote_store::SYSTEM_ENABLE],
         accepted: &["false", "true"],
-        reason: "Kafka's storage plugins cannot be loaded; `remote.log.storage.url` names the store of tiered topics",
+        reason: "Kafka's storage plugins cannot be loaded; `remote.log.storage.url` names the store of tiered topics, and a cluster needs it for `true`",
     },
     Unsupported {
         names: &["transaction.two.phase.commit.enable"],
