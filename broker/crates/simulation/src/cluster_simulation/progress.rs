@@ -105,23 +105,21 @@ pub(super) async fn check_under_permanent_fault(cluster: &Rc<Cluster>) {
 }
 
 /// A shard takes 15 s to create 10,000 logs on a simulated disk, and replicates none of them meanwhile.
+/// Fewer logs may still be in creation when the fault begins.
 async fn until_created(cluster: &Cluster, partitions: &[PartitionId]) {
-    for &id in partitions {
-        let path = PathBuf::from(format!("data/{TOPIC}-{}/partition.metadata", id.1));
-        let replicas = cluster.state(id).unwrap().replicas;
-        let has_log = |it: &BrokerId| {
-            cluster
-                .machine(node_of(*it))
-                .disk()
-                .contents(&path)
-                .is_some()
+    for thousand in partitions.chunks_exact(1_000) {
+        let created = async {
+            for &id in thousand {
+                let path = PathBuf::from(format!("data/{TOPIC}-{}/partition.metadata", id.1));
+                let replicas = cluster.state(id).unwrap().replicas;
+                let has_log = |it: &BrokerId| {
+                    let machine = cluster.machine(node_of(*it));
+                    machine.disk().contents(&path).is_some()
+                };
+                poll(5..10, &|| replicas.iter().all(has_log)).await;
+            }
         };
-        within(
-            cluster,
-            "a partition's logs",
-            poll(5..10, &|| replicas.iter().all(has_log)),
-        )
-        .await;
+        within(cluster, "the logs of 1,000 partitions", created).await;
     }
 }
 

@@ -102,7 +102,12 @@ async fn run(cluster: &Rc<Cluster>) {
     if matches!(kind, Kind::SlowDisk | Kind::SlowLinks) && once_in(8) {
         bulk_load = Some(bulk_load::start(cluster, 3, bulk_load::HEAVY).await);
         pause(1_000..3_000).await;
-        workload.measure_under_load().await;
+        within(
+            cluster,
+            "produces under load",
+            workload.measure_under_load(),
+        )
+        .await;
     }
     let (expectation, fault) = kind.begin(cluster, &workload).await;
     cluster.note(format_args!("{expectation:?}"));

@@ -90,12 +90,8 @@ impl<'a> Monitor<'a> {
         // Time for the rest of one transaction and all of the next. Each is seven replicated writes in a
         // row, and a write takes about half of `latency_max`.
         let length = length.max(12 * self.expectation.latency_max);
-        self.watch_until(from + length).await;
-        // So short a window has about 100 produces, of which two may queue behind others by chance.
-        let partitions = self.workload.partitions();
-        let latencies = partitions.flat_map(|it| self.workload.latencies(it, self.began + from));
-        if self.check_p99(latencies.collect()).is_err() {
-            self.watch_until(from + 10 * length).await;
+        while self.elapsed() < from + length {
+            self.watch().await;
         }
         if let Err(why) = self.check(self.began + from, self.began + from).await {
             self.fail(format!("later in the fault, {why}")).await;
@@ -123,12 +119,6 @@ impl<'a> Monitor<'a> {
             ensure!(is_back, "broker {preferred} does not lead again");
         }
         check_not_blamed(&self.blame(nodes[0]).await?, &nodes)
-    }
-
-    async fn watch_until(&mut self, elapsed: Duration) {
-        while self.elapsed() < elapsed {
-            self.watch().await;
-        }
     }
 
     /// Lets an interval pass, and checks the nodes that the fault must not affect.
@@ -205,7 +195,14 @@ impl<'a> Monitor<'a> {
     }
 
     fn check_p99(&self, latencies: Vec<Duration>) -> Result<(), String> {
-        if let (Some(usual), Some(now)) = (self.workload.usual_p99, p99(latencies)) {
+        let Some(usual) = self.workload.usual_p99 else {
+            return Ok(());
+        };
+        // Of 100 produces in a short window, one of each partition may queue behind the same write.
+        let slow = latencies.iter().filter(|it| **it > 2 * usual).count();
+        if slow > self.workload.partitions().count()
+            && let Some(now) = p99(latencies)
+        {
             ensure!(now <= 2 * usual, "the p99 is {now:?}, and was {usual:?}");
         }
         Ok(())

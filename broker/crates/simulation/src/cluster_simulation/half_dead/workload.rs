@@ -24,6 +24,8 @@ const TOPIC_NAME_BYTES_MAX: usize = 249;
 const RECORD_BYTES: usize = 100;
 /// For each partition. Only a few of them meet a batch of the bulk load.
 const SAMPLES_UNDER_LOAD: usize = 150;
+/// About ten times the usual.
+const P99_UNDER_LOAD_MAX: Duration = Duration::from_millis(100);
 
 pub(super) struct Workload {
     state: Rc<State>,
@@ -120,6 +122,9 @@ impl Workload {
             "under the load, the p99 is {:?}",
             self.usual_p99
         ));
+        if self.usual_p99 > Some(P99_UNDER_LOAD_MAX) {
+            cluster.fail("small produces wait behind the bulk load".to_owned());
+        }
     }
 
     pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionId> {
