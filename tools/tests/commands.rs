@@ -397,9 +397,11 @@ fn consume_names_records_that_were_deleted_ahead_of_it_and_can_skip_them() {
     let broker = TestBroker::start(dir.path());
     broker.run(&["topic", "create", "orders", "--partitions", "1"]);
     produce(&broker, &["orders"], "a\n");
+    // A subscription would get all records at once.
+    let consume = ["consume", "orders", "-X", "fetch.mode=fetch"];
     let remedy = ["-X", "auto.offset.reset=earliest"];
     let [strict, mut skipping] = [&[][..], &remedy].map(|flags| {
-        let mut command = broker.corelog(&[&["consume", "orders"], flags].concat());
+        let mut command = broker.corelog(&[&consume, flags].concat());
         command.stderr(Stdio::piped());
         let mut consuming = Running::start(command);
         assert_eq!(consuming.next_line(), "a");
