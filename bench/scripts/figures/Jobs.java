@@ -13,6 +13,7 @@ import java.util.UUID;
 import java.util.concurrent.Callable;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.locks.LockSupport;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.apache.kafka.clients.admin.Admin;
@@ -144,7 +145,7 @@ public final class Jobs {
 
     private void fanout() throws Exception {
         var partitions = createTopic(16);
-        var received = new AtomicLong();
+        var undelivered = new AtomicLong();
         var isOver = new AtomicBoolean();
         var threads = new ArrayList<Thread>();
         while (threads.size() < FANOUT_CONSUMERS) {
@@ -152,7 +153,7 @@ public final class Jobs {
                 try (var consumer = consumer("auto.offset.reset=earliest")) {
                     consumer.assign(partitions);
                     while (!isOver.get()) {
-                        received.addAndGet(consumer.poll(POLL).count());
+                        undelivered.addAndGet(-consumer.poll(POLL).count());
                     }
                 }
             }));
@@ -160,12 +161,26 @@ public final class Jobs {
         threads.forEach(Thread::start);
         try (var producer = producer()) {
             var due = new AtomicLong(System.nanoTime());
-            measure(producer::flush, () -> {
+            // A round ends when its records are delivered, so that the next inherits no backlog.
+            Runnable awaitDeliveries = () -> {
+                producer.flush();
+                while (undelivered.get() > 0 && threads.stream().allMatch(Thread::isAlive)) {
+                    LockSupport.parkNanos(1_000_000);
+                }
+                if (undelivered.get() > 0) {
+                    throw new IllegalStateException("a consumer has failed");
+                }
+                due.set(System.nanoTime());
+            };
+            measure(awaitDeliveries, () -> {
+                int deliveries = 0;
                 for (long now = System.nanoTime(); due.get() < now; due.addAndGet(1_000_000_000 / FANOUT_RATE)) {
                     send(producer, key(), kibibyte);
+                    deliveries += FANOUT_CONSUMERS;
                 }
+                undelivered.addAndGet(deliveries);
                 Thread.sleep(2);
-                return (int) received.getAndSet(0);
+                return deliveries;
             });
         }
         isOver.set(true);
