@@ -233,6 +233,8 @@ impl fmt::Display for Allowed {
             Self::OptionalText(what) => write!(f, "{what}, or empty")?,
         }
         match self.unlimited() {
+            // For some settings it means that the broker or Linux chooses.
+            Some(-1) => f.write_str(", or -1"),
             Some(value) => write!(f, ", or {value} for no limit"),
             None => Ok(()),
         }
