@@ -11,8 +11,8 @@ everything must recover within 30 s.
   take three times the step's slowest fsync plus 100 ms, unless CPU starvation or a move explains that.
 - Each ERROR or failover in a broker's log, each problem of the copier, each error of librdkafka and each alert of the
   shipped rules must fall into a fault.
-- The brokers' memory, descriptors and disks must level off. A restart would hide a leak, so the last two thirds of the
-  run have no kill, until each broker gets one at the end.
+- The brokers' memory, descriptors and disks must level off. A restart would hide a leak, so the kills are in the first
+  sixth of the run, and at its end.
 
 It needs root for loop devices, confluent-kafka, a JDK and Prometheus.
 """
@@ -39,7 +39,7 @@ from soak_cluster import RECOVERY_S, SoakCluster
 from soak_judge import JUDGING_DELAY_S, Judge
 from timelines import Span, time_of_day
 
-# The caches take ten minutes to fill after the last kill, so a shorter run shows them growing.
+# After the last kill, the caches and the allocator's pages must fill before the second third begins.
 LEVEL_MINUTES = 60
 REBUILD = 'while cargo build --locked --package corelog-broker --target-dir "$0"; do rm -r "$0"; done'
 
@@ -61,15 +61,12 @@ class Soak:
             self._judge.judge_levels()
         else:
             print(f"Memory, descriptors and disks are not judged in less than {LEVEL_MINUTES} minutes.")
-        for _ in self._cluster.ids:
+        for _ in 2 * [*self._cluster.ids]:
             self._take(partial(self._inject, self._cluster.kill_one))
 
     def _steps(self, seconds: float) -> Iterator[Step]:
-        def rest() -> str:
-            return "nothing happened"
-
         def kill_if_early() -> str:
-            return kill() if time.monotonic() < self._began + seconds / 3 else rest()
+            return kill() if time.monotonic() < self._began + seconds / 6 else "nothing happened"
 
         def fill() -> str:
             with self._applications.without_verifier():
@@ -78,7 +75,7 @@ class Soak:
         cluster, read_store = self._cluster, partial(self._applications.load.read_again, TIERED)
         upgrade, kill = (partial(self._inject, it) for it in (cluster.upgrade_one, cluster.kill_one))
         to_shards, to_brokers = (partial(self._move, it) for it in (cluster.move_to_shards, cluster.move_replicas))
-        cycle = to_shards, kill_if_early, to_brokers, fill, read_store, kill_if_early, rest
+        cycle = to_shards, kill_if_early, to_brokers, fill, read_store, kill_if_early, kill_if_early
         yield from (to_brokers, upgrade, kill, upgrade, upgrade, cluster.finalize, *cycle)
         yield from itertools.takewhile(lambda _: time.monotonic() < self._began + seconds, itertools.cycle(cycle))
 
