@@ -224,16 +224,16 @@ impl Files {
         // thread's.
         let nodes = config.cluster_nodes.len().max(config.listed_controllers());
         let of_peers = (2 * nodes * (SHARD_PAIR_FILES * shards * shards + 2)) as u64;
-        let of_peers =
-            of_peers.min(limit / PEER_FILES_DIVISOR) + u64::from(config.peer_listen.is_some());
-        let others = |limit| {
+        let others = |limit: u64| {
+            let of_peers =
+                of_peers.min(limit / PEER_FILES_DIVISOR) + u64::from(config.peer_listen.is_some());
             let sockets = 1 + listening as u64 + of_peers + max_http_connections(limit) as u64;
             machine.open_files + PROCESS_FILES + sockets
         };
         let clients = (CONNECTIONS_MIN + max_pending_rejections(CONNECTIONS_MIN)) as u64;
         let least = |limit| others(limit) + of_shards(SEGMENTS_MIN) + clients;
         if limit < least(limit) {
-            // The HTTP budget grows with the limit, so iterate to a fixed point.
+            // The budgets of HTTP and of peers grow with the limit, so iterate to a fixed point.
             let mut needed = least(limit);
             while needed < least(needed) {
                 needed = least(needed);
