@@ -526,8 +526,9 @@ impl<P> Replica<P> {
             Some((in_sync, minimum)) => Err(ApiError::new(
                 ErrorCode::NotEnoughReplicas,
                 format!(
-                    "acks=all needs {minimum} replicas in sync (min.insync.replicas), and the \
-                     partition has {in_sync}: bring the others back"
+                    "acks=all and transactions need {minimum} replicas in sync \
+                     (min.insync.replicas), and the partition has {in_sync}: bring the others \
+                     back"
                 ),
             )),
         }
