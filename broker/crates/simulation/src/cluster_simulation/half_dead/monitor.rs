@@ -198,9 +198,10 @@ impl<'a> Monitor<'a> {
         let Some(usual) = self.workload.usual_p99 else {
             return Ok(());
         };
-        // Of 100 produces in a short window, one of each partition may queue behind the same write.
+        // Of 100 produces, one of each partition may queue behind the same write.
+        let tolerated = self.workload.partitions().count().min(latencies.len() / 30);
         let slow = latencies.iter().filter(|it| **it > 2 * usual).count();
-        if slow > self.workload.partitions().count()
+        if slow > tolerated
             && let Some(now) = p99(latencies)
         {
             ensure!(now <= 2 * usual, "the p99 is {now:?}, and was {usual:?}");
