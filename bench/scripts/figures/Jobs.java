@@ -164,11 +164,12 @@ public final class Jobs {
             // A round ends when its records are delivered, so that the next inherits no backlog.
             Runnable awaitDeliveries = () -> {
                 producer.flush();
-                while (undelivered.get() > 0 && threads.stream().allMatch(Thread::isAlive)) {
+                long began = System.nanoTime();
+                while (undelivered.get() > 0) {
+                    if (Duration.ofNanos(System.nanoTime() - began).toMinutes() > 0) {
+                        throw new IllegalStateException(undelivered + " deliveries are missing after a minute");
+                    }
                     LockSupport.parkNanos(1_000_000);
-                }
-                if (undelivered.get() > 0) {
-                    throw new IllegalStateException("a consumer has failed");
                 }
                 due.set(System.nanoTime());
             };
