@@ -18,6 +18,7 @@ It needs root for loop devices, confluent-kafka, a JDK and Prometheus.
 """
 
 import argparse
+import gc
 import itertools
 import os
 import sys
@@ -153,6 +154,8 @@ def main() -> None:
     options = parser.parse_args()
     if os.geteuid():
         parser.error("mounting loop devices needs root")
+    # A full collection stops the threads that time the acknowledgements for a quarter of a second.
+    gc.set_threshold(*gc.get_threshold()[:2], 1 << 30)
     with kept_on_failure(keep=options.keep) as evidence:
         print(f"Logs and samples go to {evidence}.", flush=True)
         run(options, evidence)
