@@ -94,7 +94,12 @@ fn whatever_the_limit_all_files_together_stay_within_it() {
 #[test]
 fn the_limit_that_a_node_of_a_cluster_asks_for_is_enough() {
     let nodes = "1@a.example:9190,2@b.example:9190,3@c.example:9190";
-    let mut config = set(&[("cores", "4"), ("cluster.nodes", nodes)]);
+    let mut config = set(&[
+        ("cores", "4"),
+        ("cluster.nodes", nodes),
+        ("listen", "0.0.0.0:9190"),
+        ("advertised.host", "a.example"),
+    ]);
     let error = Resources::of(&with_files(4, 64), &mut config).unwrap_err();
     let ResourceError::Files { needed, .. } = error else {
         panic!("{error}");
