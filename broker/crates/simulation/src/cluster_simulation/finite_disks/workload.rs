@@ -82,6 +82,8 @@ pub(super) async fn write(cluster: &Rc<Cluster>, partitions: &[PartitionId], bat
         let mut client = Client::new(cluster);
         let what = format!("{} to take records", cluster.model().name_of(*partition_id));
         for _ in 0..batches {
+            // The inspector reads all batches at once, and the network may cut each into many pieces.
+            cluster.model().count("unpaced requests");
             let acknowledged = async {
                 while is_beyond_retention(cluster, *partition_id) {
                     sleep(RETENTION_INTERVAL / 4).await;
