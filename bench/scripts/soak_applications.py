@@ -71,13 +71,14 @@ class Applications:
         return found + [self.load.acknowledgements.get() for _ in range(self.load.acknowledgements.qsize())]
 
     def finish(self) -> None:
+        # Once the load has stopped retention, the source keeps expired records that the mirror may have deleted.
+        print(self._standby.corelog("mirror", "verify", *self._source, "--records", timeout=READ_AGAIN_S), end="")
         self.load.stop_producing()
         self._await_workers()
         self._ledger.check_complete(self.load.sent[JOBS.name])
         print(self.load.finish())
         require(self._cluster.total("remote_fetch_bytes_total"), "no record was read from the object store")
         print(f"the share group has processed {len(self._ledger.processed):,} records, {self._ledger.processings:,} times")
-        print(self._standby.corelog("mirror", "verify", *self._source, "--records", timeout=READ_AGAIN_S), end="")
         for it in self._java:
             print(it.finish(READ_AGAIN_S))
         self._finish_verifier()
