@@ -19,6 +19,7 @@ from timelines import Span
 
 OFFSET_COMMIT_S = 1
 ROUNDS_PER_ABORT = 5
+GROUPS = KAFKA_GROUP, RUST_GROUP = "mixed", "rust"
 
 
 class Acknowledgement(NamedTuple):
@@ -46,7 +47,7 @@ class MixedLoad:
         for topic in TOPICS:
             self._producers.start(partial(self._produce_natively if topic == NATIVE else self._produce, topic))
         consumers.start(partial(self._consume, self._readers[0]))
-        self.add_reader(Reader("the Rust client's group", TOPICS, self.sent, is_member=True), cluster, "--group=rust")
+        self.add_reader(Reader("the Rust client's group", TOPICS, self.sent, is_member=True), cluster, f"--group={RUST_GROUP}")
 
     def add_reader(self, reader: Reader, cluster: Corelog, *flags: str) -> None:
         def end(stopping: Event) -> None:
@@ -169,7 +170,7 @@ class MixedLoad:
 
     def _consume(self, reader: Reader, stopping: Event) -> None:
         consumer = Consumer({
-            **self._settings, "group.id": "mixed", "auto.offset.reset": "earliest",
+            **self._settings, "group.id": KAFKA_GROUP, "auto.offset.reset": "earliest",
             "enable.auto.commit": False, "fetch.min.bytes": 256 << 10,
         })
         consumer.subscribe([*reader.topics])

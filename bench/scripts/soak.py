@@ -36,7 +36,7 @@ from rig import ROOT
 from rig.background import Background
 from rig.script import absolute, command_line, kept_on_failure
 from soak_applications import Applications
-from soak_cluster import RECOVERY_S, SoakCluster
+from soak_cluster import FULL_S, RECOVERY_S, SoakCluster
 from soak_judge import JUDGING_DELAY_S, Judge
 from timelines import Span, time_of_day
 
@@ -64,6 +64,7 @@ class Soak:
             print(f"Memory, descriptors and disks are not judged in less than {LEVEL_MINUTES} minutes.")
         for _ in 2 * [*self._cluster.ids]:
             self._take(partial(self._inject, self._cluster.kill_one))
+        self._take(self._applications.verify_mirror)
 
     def _steps(self, seconds: float) -> Iterator[Step]:
         def kill_if_early() -> str:
@@ -71,7 +72,7 @@ class Soak:
 
         def fill() -> str:
             with self._applications.without_verifier():
-                return self._inject(cluster.fill_disk)
+                return self._inject(cluster.fill_disk, FULL_S)
 
         cluster, read_store = self._cluster, partial(self._applications.load.read_again, TIERED)
         upgrade, kill = (partial(self._inject, it) for it in (cluster.upgrade_one, cluster.kill_one))
@@ -80,13 +81,14 @@ class Soak:
         yield from (to_brokers, upgrade, kill, upgrade, upgrade, cluster.finalize, *cycle)
         yield from itertools.takewhile(lambda _: time.monotonic() < self._began + seconds, itertools.cycle(cycle))
 
-    def _inject(self, fault: Step) -> str:
-        began, done, healed = time.monotonic(), fault(), time.monotonic()
+    def _inject(self, fault: Step, held_s: float = 0) -> str:
+        """`held_s` is how long the step keeps the fault up. All other time counts as recovery."""
+        began, done = time.monotonic(), fault()
         self._cluster.wait_until_in_sync()
         self._applications.wait_for_progress()
-        if (seconds := time.monotonic() - healed) > RECOVERY_S:
-            self._judge.failures.append(f"the recovery from {time_of_day(healed)} took {seconds:.0f} s")
         self._judge.faults.append(span := Span.since(began))
+        if (seconds := span.seconds - held_s) > RECOVERY_S:
+            self._judge.failures.append(f"the recovery from the fault of {time_of_day(began)} took {seconds:.0f} s")
         return f"{done}; the fault ended after {span.seconds:.0f} s"
 
     def _move(self, move: Step) -> str:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from java_load import JavaLoad, java_command
 from launcher import Failed, Process, free_ports, require, until
-from mixed_load import Acknowledgement, MixedLoad
+from mixed_load import GROUPS, Acknowledgement, MixedLoad
 from mixed_topics import JOBS, TIERING, TOPICS, Reader
 from rig.cluster import Corelog
 from rig.share_ledger import Ledger
@@ -70,13 +70,17 @@ class Applications:
         found = [Acknowledgement(Span(Span.at(began).began, Span.at(ended).ended), of) for of, began, ended in new]
         return found + [self.load.acknowledgements.get() for _ in range(self.load.acknowledgements.qsize())]
 
+    def verify_mirror(self) -> str:
+        """Before `finish` stops retention: the source then keeps expired records that the mirror may have deleted."""
+        return self._standby.corelog("mirror", "verify", *self._source, "--records", timeout=READ_AGAIN_S).strip()
+
     def finish(self) -> None:
-        # Once the load has stopped retention, the source keeps expired records that the mirror may have deleted.
-        print(self._standby.corelog("mirror", "verify", *self._source, "--records", timeout=READ_AGAIN_S), end="")
         self.load.stop_producing()
         self._await_workers()
         self._ledger.check_complete(self.load.sent[JOBS.name])
         print(self.load.finish())
+        # `mirror verify` tolerates other offsets while a group runs.
+        until("the groups' offsets are mirrored", lambda: committed(self._standby) == committed(self._cluster), step=1)
         require(self._cluster.total("remote_fetch_bytes_total"), "no record was read from the object store")
         print(f"the share group has processed {len(self._ledger.processed):,} records, {self._ledger.processings:,} times")
         for it in self._java:
@@ -123,3 +127,9 @@ class Applications:
 
         sent = self.load.sent[JOBS.name]
         until("the share group has processed all records", has_processed, step=0.5)
+
+
+def committed(cluster: Corelog) -> dict[tuple[str, str, int], int]:
+    """The offsets of the mixed load's groups."""
+    groups = (group for name in GROUPS for group in cluster.corelog.json("group", "describe", name))
+    return {(group["group"], it["topic"], it["partition"]): it["committed"] for group in groups for it in group["offsets"]}

@@ -87,7 +87,7 @@ class Judge:
     def judge_step(self, acknowledgements: Sequence[Acknowledgement]) -> None:
         if not acknowledgements:
             raise Failed("nothing was acknowledged")
-        judged = [it for it in acknowledgements if not self._is_in_fault(it.span)]
+        judged = [it._replace(span=span) for it in acknowledgements if (span := self._before_faults(it.span))]
         self._judged += len(judged)
         self._in_faults += len(acknowledgements) - len(judged)
         times = sorted(it.span.seconds for it in acknowledgements)
@@ -115,6 +115,9 @@ class Judge:
         logs = [*self._cluster.log_folder.glob("**/broker-*.log"), self._cluster.log_folder / "copier.log"]
         found = ((log, it) for log in logs for it in LOGGED_ERROR.finditer(log.read_text()))
         logged = [(Span.at(it[1]), f"{log.name}: {it[0]}") for log, it in found]
+        for span, line in logged:
+            if self._is_in_fault(span):
+                print(f"in a fault: {line}")
         for kind, events in ("errors in the logs", logged), ("errors of librdkafka", errors), ("alerts", self._alerts):
             unexplained = {what: span for span, what in reversed(events) if not self._is_in_fault(span)}
             self.failures += (f"outside faults, at {time_of_day(span.ended)}: {it}" for it, span in unexplained.items())
@@ -129,6 +132,11 @@ class Judge:
 
     def _is_in_fault(self, span: Span) -> bool:
         return any(span.overlaps(it) for it in self.faults)
+
+    def _before_faults(self, span: Span) -> Span | None:
+        """A fault does not excuse the part of a wait that came before it."""
+        ended = min((it.began for it in self.faults if span.overlaps(it)), default=span.ended)
+        return Span(span.began, ended) if span.began <= ended else None
 
     def _pids(self) -> dict[str, int]:
         """A broker that is down has none."""
