@@ -198,7 +198,7 @@ impl<'a> Monitor<'a> {
         let Some(usual) = self.workload.usual_p99 else {
             return Ok(());
         };
-        // Of 100 produces, one of each partition may queue behind the same write.
+        // One produce of each partition may queue behind the same write, up to three in a hundred.
         let tolerated = self.workload.partitions().count().min(latencies.len() / 30);
         let slow = latencies.iter().filter(|it| **it > 2 * usual).count();
         if slow > tolerated
