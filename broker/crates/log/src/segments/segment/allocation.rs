@@ -16,9 +16,10 @@ const SMALLEST_STEP: u64 = 64 << 10;
 const LARGEST_STEP: u64 = 16 << 20;
 
 impl Segment {
-    /// Whether disk space is allocated up to `end`.
+    /// Whether disk space is allocated for a write up to `end`, which is padded to a whole block. After
+    /// a truncation, the file may end within that block.
     pub(crate) fn has_preallocated(&self, end: u64) -> bool {
-        end <= self.allocated.get() && !self.may_have_holes.get()
+        end.next_multiple_of(BLOCK as u64) <= self.allocated.get() && !self.may_have_holes.get()
     }
 
     pub(crate) fn allocated_bytes(&self) -> u64 {

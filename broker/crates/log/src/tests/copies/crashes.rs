@@ -195,6 +195,18 @@ fn the_power_may_go_at_every_step_of_a_truncation_into_a_gap() {
     cut_power_at_every_step(&[Step::Truncate(15), Step::Copy(three(17, 1))]);
 }
 
+/// The file was trimmed to the length that the log reaches again, and the write-out pads its last block.
+#[test]
+fn a_truncated_segment_that_regains_its_length_is_trimmed_again() {
+    cut_power_at_every_step(&[
+        Step::Truncate(20),
+        Step::Copy(three(20, 3)),
+        Step::Roll,
+        Step::Flush,
+        Step::Checkpoint,
+    ]);
+}
+
 #[test]
 fn the_power_may_go_at_every_step_over_a_gap_that_no_segment_spans() {
     cut_power_at_every_step(&[Step::Copy(three(33 + WIDE_GAP, 4))]);
