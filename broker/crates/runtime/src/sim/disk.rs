@@ -170,8 +170,10 @@ struct State {
     generation: u64,
     /// Incremented on every power loss.
     boot: u32,
-    /// The clock of file stamps. Only a copy advances it.
+    /// The clock of file stamps. Only a crash or a copy advances it.
     stamp_ns: i64,
+    /// The time of the last copy on that clock.
+    copied_ns: i64,
     /// Limits on bytes and on inodes.
     capacity: Option<u64>,
     files_max: Option<u64>,
@@ -215,6 +217,7 @@ impl SimulatedDisk {
             generation: 0,
             boot: 1,
             stamp_ns: 0,
+            copied_ns: 0,
             capacity: None,
             files_max: None,
             syncs_together: true,
@@ -470,6 +473,7 @@ impl SimulatedDisk {
             .collect();
         inodes.retain(|id, _| reachable.contains(id));
         state.generation += 1;
+        state.stamp_ns += 1;
         state.boot += 1;
     }
 
@@ -500,6 +504,7 @@ impl SimulatedDisk {
             }
         }
         state.generation += 1;
+        state.stamp_ns += 1;
     }
 
     pub(crate) fn boot(&self) -> u32 {

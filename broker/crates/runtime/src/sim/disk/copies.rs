@@ -51,6 +51,7 @@ impl SimulatedDisk {
     pub fn copy_back(&self, snapshot: &DirectorySnapshot, tool: CopyTool) -> io::Result<()> {
         let state = &mut *self.0.borrow_mut();
         state.stamp_ns += COPY_DELAY_NS;
+        state.copied_ns = state.stamp_ns;
         let sequence = state.next_sequence();
         let sources = snapshot.entries.iter();
         let sources: BTreeMap<_, _> = sources
@@ -126,8 +127,8 @@ impl SimulatedDisk {
                 // The last copy has set back the mtime of every directory.
                 return Ok(FileStamp {
                     inode,
-                    changed_ns: state.stamp_ns,
-                    modified_ns: state.stamp_ns - COPY_DELAY_NS,
+                    changed_ns: state.copied_ns,
+                    modified_ns: state.copied_ns - COPY_DELAY_NS,
                 });
             }
             let inode = state.namespace.file(&at)?;
