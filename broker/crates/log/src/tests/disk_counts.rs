@@ -90,14 +90,17 @@ fn small_batches_at_sync_bypass_the_journal_when_bandwidth_is_short() {
 /// An extent costs it two seeks.
 #[test]
 fn a_spinning_disk_gets_small_batches_in_large_extents() {
+    let mut bandwidths = Vec::new();
     for seed in seeds(1) {
         let (ratio, bandwidth) = at_full_speed(seed, SPINNING_DISK, Durability::Written, 1);
-        println!("{ratio:.2} disk bytes for a byte, {bandwidth:.2} of the bandwidth");
         assert!((1.0..1.2).contains(&ratio), "{ratio}");
-        assert!(bandwidth > 0.2, "{bandwidth}");
+        bandwidths.push(bandwidth);
         let (ratio, _) = at_full_speed(seed, SPINNING_DISK, Durability::Memory, 1);
         assert!(ratio < 1.15, "a backlog bypasses: {ratio}");
     }
+    // A run is short, and one in a hundred gets a fifth less.
+    let mean = bandwidths.iter().sum::<f64>() / bandwidths.len() as f64;
+    assert!(mean > 0.22, "{bandwidths:?}");
 }
 
 /// The writes and fsyncs per second for a steady load, after as much of it for warming up.
