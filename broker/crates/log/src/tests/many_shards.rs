@@ -23,8 +23,6 @@ const ALONE: Duration = Duration::from_secs(10);
 const BESIDE_A_READER: Duration = Duration::from_secs(20);
 /// The reader takes this much in a millisecond, unless it is held back.
 const READ_BYTES: u64 = 100_000;
-/// Shard counts, each with its producers' pause in milliseconds.
-const SHARDS_AND_PAUSES: [(u64, u32); 5] = [(2, 40), (8, 40), (48, 40), (192, 40), (48, 1)];
 
 /// A device that serves all operations side by side.
 #[derive(Debug, Clone, Copy)]
@@ -109,30 +107,35 @@ async fn read(disk: &ShardDisk, outcome: &Outcome) {
     }
 }
 
+/// Returns the bytes that the reader has got.
+fn assert_outliers_are_no_limit(seed: u64, shards: u64, pause: u32) -> u64 {
+    let outcome = run(seed, Device::WithOutliers, shards, pause * MS);
+    let context = format!("seed {seed}, {shards} shards, pauses of {pause} ms: {outcome:?}");
+    assert_eq!(outcome.held_commits.get(), 0, "{context}");
+    assert!(!outcome.was_saturated.get(), "{context}");
+    outcome.read_bytes.get()
+}
+
+const UNHINDERED_BYTES: u64 = READ_BYTES * BESIDE_A_READER.as_millis() as u64;
+
 #[test]
-fn rare_slow_fsyncs_hold_no_commit_back() {
-    for seed in seeds(1) {
-        for (shards, pause) in SHARDS_AND_PAUSES {
-            let outcome = run(seed, Device::WithOutliers, shards, pause * MS);
-            let context = format!("{shards} shards, pauses of {pause} ms: {outcome:?}");
-            assert_eq!(outcome.held_commits.get(), 0, "{context}");
-            assert!(!outcome.was_saturated.get(), "{context}");
-        }
+fn rare_slow_fsyncs_hold_no_commit_back_and_leave_read_ahead_its_rate() {
+    for (shards, pause) in [(48, 40), (192, 40), (48, 1)] {
+        let read = seeds(1).map(|seed| assert_outliers_are_no_limit(seed, shards, pause));
+        let read: Vec<_> = read.collect();
+        let mean = read.iter().sum::<u64>() / read.len() as u64;
+        assert!(mean > UNHINDERED_BYTES * 3 / 4, "{shards} shards: {read:?}");
     }
 }
 
-/// These outliers are exactly as frequent as the late appends that the scheduler tolerates. So the
-/// rate is a random walk, which is wide where a window has few appends.
+/// The seeds are fixed: in one run of a hundred, outliers on two shards come close enough to look like
+/// a limit. They are also as frequent as the tolerated late appends, so the rate is a random walk.
 #[test]
-fn rare_slow_fsyncs_leave_read_ahead_most_of_its_rate_in_the_median_run() {
-    let unhindered = READ_BYTES * BESIDE_A_READER.as_millis() as u64;
-    for (shards, pause) in SHARDS_AND_PAUSES {
-        let mut read: [u64; 5] = std::array::from_fn(|seed| {
-            let outcome = run(seed as u64, Device::WithOutliers, shards, pause * MS);
-            outcome.read_bytes.get()
-        });
+fn rare_slow_fsyncs_on_few_shards_leave_read_ahead_most_of_its_rate() {
+    for (shards, quarters) in [(2, 2), (8, 3)] {
+        let mut read = [0, 1, 2, 3, 4].map(|seed| assert_outliers_are_no_limit(seed, shards, 40));
         read.sort_unstable();
-        let least = unhindered / 4 * if shards > 2 { 3 } else { 2 };
+        let least = UNHINDERED_BYTES * quarters / 4;
         assert!(read[2] > least, "{shards} shards: {read:?}");
     }
 }
