@@ -111,6 +111,9 @@ pub(crate) struct Segment {
     /// The number of modifications of the file, and how many of them are fsynced.
     changes: Cell<u64>,
     synced_changes: Cell<u64>,
+    /// An allocation has begun since the file was trimmed. If it ran out of space, even one that a smaller
+    /// one made up for, ext4 has left the file longer than `allocated`.
+    may_be_longer: Cell<bool>,
     /// The directory entry is not known to be durable.
     dir_unsynced: Cell<bool>,
     syncing: Semaphore,
@@ -159,6 +162,7 @@ impl Segment {
             retired: Cell::new(false),
             changes: Cell::new(0),
             synced_changes: Cell::new(0),
+            may_be_longer: Cell::new(false),
             dir_unsynced: Cell::new(true),
             allocate_at: Cell::new(u32::MAX),
             allocating: Semaphore::new(1),

@@ -123,6 +123,43 @@ fn a_segment_that_was_never_begun_does_not_come_between_the_others() {
     }
 }
 
+/// On ext4, an allocation that finds the disk full leaves the file as long as it has got.
+#[test]
+fn a_closed_segment_is_trimmed_after_a_failed_allocation() {
+    let mut simulator = Simulator::new(1);
+    let (sim_disk, disk) = (simulator.disk(), storage(&simulator));
+    let configs = [LogConfig::default()];
+    let start = || start(disk.clone(), small_options(), &configs);
+    let bytes = batch(&[vec![7; 10_000]], 1);
+    let append =
+        async |log: &PartitionLog| log.append(&bytes, log.log_end_offset(), EPOCH, None).await;
+    simulator.run(async {
+        let rig = start().await;
+        append(&rig.logs[&0]).await.unwrap();
+        rig.close().await;
+    });
+    simulator.kill();
+    simulator.run(async {
+        let rig = start().await;
+        let log = &rig.logs[&0];
+        let file = log.active_segment().file(&disk).await.unwrap();
+        file.allocate(0, 16 << 10).await.unwrap();
+        sim_disk
+            .set_fault_hook(|operation, _| (operation == Operation::Allocate).then_some(NoSpace));
+        let appended = append(log).await;
+        assert!(
+            matches!(appended, Err(AppendError::DiskFull { .. })),
+            "{appended:?}"
+        );
+        sim_disk.clear_faults();
+        assert!(log.roll_idle());
+        log.flush().await.unwrap();
+        rig.shard.checkpoint_now().await.unwrap();
+    });
+    simulator.kill();
+    simulator.run(async { assert_eq!(start().await.logs[&0].log_end_offset().get(), 1) });
+}
+
 /// Scenario: another process fills the disk. The operator deletes records or a topic and expects
 /// produces to succeed again, with or without a restart.
 #[test]

@@ -68,6 +68,7 @@ impl Segment {
             false => allocated,
         };
         if start < exact {
+            self.may_be_longer.set(true);
             let reached = storage.preallocate(&file, priority, start..exact, target);
             let reached = reached.await?;
             self.allocated.set(reached);
@@ -84,9 +85,9 @@ impl Segment {
         Ok(())
     }
 
-    /// The file is longer than the bytes appended.
+    /// The file may be longer than the bytes appended.
     pub(crate) fn has_preallocated_space(&self) -> bool {
-        self.allocated.get() > self.size.get()
+        self.allocated.get() > self.size.get() || self.may_be_longer.get()
     }
 
     /// Trims the file to the bytes appended.
@@ -95,6 +96,7 @@ impl Segment {
             let file = self.file(storage).await?;
             file.truncate(self.size.get()).await?;
             self.allocated.set(self.size.get());
+            self.may_be_longer.set(false);
             self.mark_changed();
         }
         Ok(())
