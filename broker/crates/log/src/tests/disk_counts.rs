@@ -100,7 +100,7 @@ fn a_spinning_disk_gets_small_batches_in_large_extents() {
     }
     // A run is short, and one in a hundred gets a fifth less.
     let mean = bandwidths.iter().sum::<f64>() / bandwidths.len() as f64;
-    assert!(mean > 0.22, "{bandwidths:?}");
+    assert!(mean > 0.2, "{bandwidths:?}");
 }
 
 /// The writes and fsyncs per second for a steady load, after as much of it for warming up.

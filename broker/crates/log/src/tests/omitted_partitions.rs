@@ -46,8 +46,8 @@ fn a_start_that_believes_every_checkpoint_is_caught() {
 }
 
 /// The process dies with appends that are written but not fsynced. Recovery trims their first
-/// segment, and the power fails. Had the journal lost the appends, the segment's length would look
-/// like the work of a checkpoint, and a healthy partition would become suspect.
+/// segment, and the power fails. The journal must still have the appends, or only the file's times
+/// would tell the segment's length from the work of a checkpoint.
 #[test]
 fn a_power_cut_during_recovery_makes_no_partition_look_omitted() {
     let config = LogConfig {
@@ -94,6 +94,8 @@ fn a_power_cut_during_recovery_makes_no_partition_look_omitted() {
         // Only a shard that does not own the partition writes a checkpoint in the next run.
         simulator.run(async {
             let recovered = recover(&disk, &known(1)).await.unwrap();
+            let ends = recovered.partitions.values().map(|it| it.next_offset.get());
+            assert_eq!(ends.collect::<Vec<_>>(), [2]);
             let of_another_shard = Checkpoint {
                 generation: recovered.generation,
                 covered_sequence: 0,
