@@ -19,6 +19,9 @@ use crate::canary::{Canary, is_planted};
 
 /// Bytes read at a time.
 const READ_BYTES: usize = 1 << 20;
+/// A load yields after this many bytes. A yield lasts until the next I/O poll, which takes a busy shard
+/// much longer than a small batch does.
+const YIELD_BYTES: usize = 16 << 10;
 /// Limit on a decompressed batch. Corelog writes them uncompressed, but an imported log may differ.
 const MAX_DECOMPRESSED_BYTES: usize = 64 << 20;
 /// How long a load waits for the high watermark to reach the log end offset. Queued requests then
@@ -80,7 +83,7 @@ pub(crate) async fn replay<E: Display>(
             .map_err(LoadError::Read)?;
     }
     let marks = partition.offsets();
-    let (mut offset, mut entries) = (marks.log_start_offset, 0);
+    let (mut offset, mut entries, mut unyielded) = (marks.log_start_offset, 0, 0);
     while offset < marks.high_watermark {
         let outcome = partition.fetch(command(id, offset)).await;
         let fetched = outcome.result.map_err(LoadError::Read)?;
@@ -93,7 +96,11 @@ pub(crate) async fn replay<E: Display>(
             let batch = batch.map_err(|error| LoadError::Batch { offset, error })?;
             entries += read_batch(&batch, &mut apply)?;
             offset = batch.next_offset();
-            yield_now().await;
+            unyielded += batch.size_in_bytes();
+            if unyielded >= YIELD_BYTES {
+                unyielded = 0;
+                yield_now().await;
+            }
         }
     }
     partition.wait_for_previous_lease().await;
