@@ -94,9 +94,10 @@ pub(crate) async fn replay<E: Display>(
         drop(fetched);
         for batch in split_batches(&bytes) {
             let batch = batch.map_err(|error| LoadError::Batch { offset, error })?;
-            entries += read_batch(&batch, &mut apply)?;
+            let mut decompressed = Vec::new();
+            entries += read_batch(&batch, &mut decompressed, &mut apply)?;
             offset = batch.next_offset();
-            unyielded += batch.size_in_bytes();
+            unyielded += batch.size_in_bytes() + decompressed.len();
             if unyielded >= YIELD_BYTES {
                 unyielded = 0;
                 yield_now().await;
@@ -124,6 +125,7 @@ fn command(id: TopicPartition, fetch_offset: Offset) -> FetchCommand {
 
 fn read_batch<E: Display>(
     batch: &BatchView<'_>,
+    decompressed: &mut Vec<u8>,
     apply: &mut impl FnMut(Entry<'_>) -> Result<(), E>,
 ) -> Result<u64, LoadError> {
     let mut apply = |offset, entry: Entry<'_>| {
@@ -145,9 +147,8 @@ fn read_batch<E: Display>(
     let producer = batch.producer_id().zip(batch.producer_epoch());
     let producer = producer.filter(|_| batch.is_transactional());
     let transaction = producer.map(|(id, epoch)| ProducerIdAndEpoch { id, epoch });
-    let mut decompressed = Vec::new();
     let records = batch
-        .records(&mut decompressed, MAX_DECOMPRESSED_BYTES)
+        .records(decompressed, MAX_DECOMPRESSED_BYTES)
         .map_err(|error| LoadError::Records { offset, error })?;
     let mut entries = 0;
     for record in records {

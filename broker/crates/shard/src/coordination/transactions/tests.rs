@@ -5,6 +5,7 @@
 
 mod across_brokers;
 mod hanging;
+mod loading;
 mod roles;
 
 use std::cell::{Cell, RefCell};
