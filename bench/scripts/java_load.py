@@ -39,9 +39,9 @@ def java_command(program: str, folder: Path, jars: Path, settings: Sequence[str]
 class JavaLoad:
     def __init__(self, program: str, cluster: Corelog, jars: Path, *arguments: str, settings: Sequence[str] = ()) -> None:
         java, *options = java_command(program, cluster.folder, jars, settings)
-        # A collection's pause counts in the latencies that the program reports.
-        pauses = f"-Xlog:gc:file={cluster.log_folder / program}-gc.log:utctime"
-        command = [java, pauses, *options, cluster.bootstrap(), *arguments]
+        # A collection's pause counts in the latencies that the program reports, so it must not wait for the disk.
+        pauses = "-Xlog:async", f"-Xlog:gc:file={cluster.log_folder / program}-gc.log:utctime"
+        command = [java, *pauses, *options, cluster.bootstrap(), *arguments]
         log, name = cluster.log_folder / f"{program}.log", f"{program}.java"
         self._process = cluster.enter_context(Process(command, log, name=name, stdin=PIPE, stdout=PIPE))
 
