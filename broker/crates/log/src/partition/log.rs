@@ -79,7 +79,7 @@ pub struct PartitionLog {
     pub(super) txn_index_lock: Semaphore,
     #[doc(hidden)]
     pub compaction: CompactionState,
-    /// See [`PartitionLog::report_corruption`].
+    /// See `PartitionLog::report_corruption`.
     #[doc(hidden)]
     pub corruption: Corruption,
     #[doc(hidden)]
