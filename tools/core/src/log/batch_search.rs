@@ -46,7 +46,9 @@ pub(crate) fn find_batch(
             break;
         }
         let heads = read - BATCH_HEADER_BYTES + 1;
-        for at in 0..heads {
+        // A killed broker leaves much space that it has allocated and not written.
+        let candidates = if are_zeros(&window[..read]) { 0 } else { heads };
+        for at in 0..candidates {
             let position = start + at as u64;
             let left = usize::try_from(within.end.saturating_sub(position)).unwrap_or(usize::MAX);
             let Some(size) = plausible(&window[at..read], left, next_offset) else {
@@ -63,6 +65,12 @@ pub(crate) fn find_batch(
         start += heads as u64;
     }
     Ok(Search::Nothing)
+}
+
+/// Compares with memcmp. A loop over the bytes is slow at this crate's optimisation level.
+pub(crate) fn are_zeros(bytes: &[u8]) -> bool {
+    static ZEROS: [u8; 4096] = [0; _];
+    bytes.chunks(ZEROS.len()).all(|it| ZEROS.starts_with(it))
 }
 
 /// Returns the size if `bytes` start with a plausible header of a later batch.

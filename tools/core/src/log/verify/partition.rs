@@ -14,7 +14,7 @@ use super::index::IndexCheck;
 use super::journal::DurableState;
 use super::progress::Progress;
 use super::{aborted, epochs};
-use crate::log::batch_search::{Search, find_batch};
+use crate::log::batch_search::{Search, are_zeros, find_batch};
 use crate::log::batch_stream::{Batch, BatchStream, FramingError};
 use crate::log::headers::{self, HeaderCheck, Headers};
 use crate::log::manifest::{self, Hole};
@@ -663,7 +663,7 @@ fn all_zero(path: &Path, part: Range<u64>) -> io::Result<bool> {
     loop {
         match file.fill_buf()? {
             [] => return Ok(true),
-            bytes if bytes.iter().any(|byte| *byte != 0) => return Ok(false),
+            bytes if !are_zeros(bytes) => return Ok(false),
             bytes => {
                 let length = bytes.len();
                 file.consume(length);
