@@ -244,7 +244,7 @@ def attempt(
         try:
             stdout, stderr = process.communicate(stdin.encode(), timeout)
         except subprocess.TimeoutExpired:
-            raise Failed(f"{process.name} did not end within {timeout} s") from None
+            raise Failed(f"`{' '.join(map(str, command))}` did not end within {timeout} s") from None
     return subprocess.CompletedProcess(command, process.returncode, stdout, stderr)
 
 
