@@ -125,7 +125,7 @@ class LauncherTest(unittest.TestCase):
     def test_attempt_returns_a_failure_but_does_not_wait_for_ever(self) -> None:
         ended = attempt(shell("cat; echo error >&2; exit 3"), "input")
         self.assertEqual((ended.returncode, ended.stdout, ended.stderr), (3, b"input", b"error\n"))
-        with self.assertRaisesRegex(Failed, "^sh did not end within 0 s$"):
+        with self.assertRaisesRegex(Failed, "^`sh -c sleep 600 sh` did not end within 0 s$"):
             attempt(shell("sleep 600"), timeout=0)
 
     def test_an_error_in_the_background_fails_the_block(self) -> None:
