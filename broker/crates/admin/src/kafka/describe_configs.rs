@@ -25,9 +25,9 @@ use crate::operations::configs::{find_topic, group_configs, kafka_configs, stati
 /// The response's room for what a request can name without end: duplicates, brokers and groups.
 /// Distinct topics have as much again, or `socket.request.max.bytes` if that is more.
 const RESPONSE_BYTES: usize = 24 << 20;
-/// The handler yields after this many bytes. A yield lasts until the next I/O poll, which takes a busy
-/// shard much longer than one resource does.
-const YIELD_BYTES: usize = 32 << 10;
+/// The handler yields after this many resources, however few of their configs the request names. A
+/// yield lasts until the next I/O poll, which takes a busy shard much longer than one resource does.
+const YIELD_RESOURCES: usize = 8;
 
 /// A config, and its value without the topic's override.
 struct Setting {
@@ -66,8 +66,8 @@ async fn encode(
     let request_bytes = context.config().socket_request_max_bytes.as_usize();
     let (mut for_topics, mut for_others) = (RESPONSE_BYTES.max(request_bytes), RESPONSE_BYTES);
     let for_shard = for_topics + for_others;
-    let (mut topics, mut unyielded) = (HashSet::new(), 0);
-    for resource in &request.resources {
+    let mut topics = HashSet::new();
+    for (count, resource) in (1..).zip(&request.resources) {
         let is_new_topic =
             resource.resource_type == settings::TOPIC && topics.insert(resource.resource_name);
         let (room, when_full) = match is_new_topic {
@@ -109,9 +109,7 @@ async fn encode(
         })?;
         *room = room.saturating_sub(bytes);
         charge.grow(bytes);
-        unyielded += bytes;
-        if unyielded >= YIELD_BYTES {
-            unyielded = 0;
+        if count % YIELD_RESOURCES == 0 {
             yield_now().await;
         }
     }
