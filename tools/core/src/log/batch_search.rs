@@ -84,3 +84,29 @@ fn plausible(bytes: &[u8], left: usize, next_offset: Offset) -> Option<usize> {
         header.attributes.get() & UNUSED == 0 && (0..=i64::from(i32::MAX)).contains(&distance);
     sane.then_some(size)
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use corelog_protocol::record::BatchBuilder;
+    use corelog_protocol::{Compression, Timestamp};
+
+    use super::*;
+
+    /// A batch of base offset 0 itself begins with 11 zeros.
+    #[test]
+    fn a_batch_behind_a_window_of_zeros_is_found() {
+        let mut builder = BatchBuilder::new(Compression::None, 1024);
+        let appended = builder.append(Timestamp::new(1), None, Some(b"value"), &[]);
+        appended.unwrap();
+        let batch = builder.finish(None);
+        for zeros in [WINDOW_BYTES - 11, 2 * WINDOW_BYTES - BATCH_HEADER_BYTES] {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            file.as_file().write_all_at(&batch, zeros as u64).unwrap();
+            let whole = 0..(zeros + batch.len()) as u64;
+            let found = find_batch(file.path(), whole, Offset::new(0)).unwrap();
+            assert_eq!(found, Search::Batch(zeros as u64));
+        }
+    }
+}
