@@ -1,5 +1,8 @@
 //! `corelog doctor` checks the machine for the engine that the broker would use.
 
+use std::os::unix::fs::symlink;
+use std::process::Command;
+
 use crate::harness::corelog;
 
 #[test]
@@ -60,4 +63,30 @@ fn the_cores_of_the_shards_are_printed() {
         twice["findings"].to_string().contains("runs 2 shards"),
         "{twice}"
     );
+}
+
+#[test]
+fn a_path_that_cannot_become_a_directory_is_a_blocker() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("file"), "").unwrap();
+    symlink("nowhere", dir.path().join("dangling")).unwrap();
+    symlink(".", dir.path().join("linked")).unwrap();
+    let blocked = ["file", "file/", "file/data", "dangling", "dangling/"];
+    for path in blocked.into_iter().chain(["linked", "new/data"]) {
+        let mut command = corelog(&["doctor", "--data-dir", path]);
+        let output = command.current_dir(&dir).output().unwrap();
+        let report = String::from_utf8(output.stdout).unwrap();
+        let is_blocked = output.status.code() == Some(1) && report.contains("is no directory");
+        assert_eq!(is_blocked, blocked.contains(&path), "{path}: {report}");
+    }
+}
+
+#[test]
+fn a_limit_of_the_file_size_is_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut limited = Command::new("sh");
+    limited.args(["-c", r#"ulimit -f 2000 && exec "$0" doctor"#]);
+    limited.arg(corelog(&[]).get_program()).current_dir(&dir);
+    let report = String::from_utf8(limited.output().unwrap().stdout).unwrap();
+    assert!(report.contains("`ulimit -f unlimited`"), "{report}");
 }

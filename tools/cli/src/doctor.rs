@@ -1,15 +1,17 @@
 //! `corelog doctor`: checks whether this machine can run a broker.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context;
 use corelog_config::{BrokerConfig, ConfigLayers, IoEngineChoice, MemoryAccount};
 use corelog_datadir::core_choice::CoreChoice;
-use corelog_datadir::data_dir::defaults_to_physical_cores;
+use corelog_datadir::data_dir::{IMPORT, STATE_DIRS, defaults_to_physical_cores, has_properties};
 use corelog_runtime::{
     IoEngine, ResourceLimits, Severity, Topology, available_cpus, probe_machine_for,
+    probe_permissions,
 };
 use serde::Serialize;
 
@@ -58,7 +60,12 @@ pub(crate) fn run(arguments: &DoctorArguments, format: Format) -> anyhow::Result
         BrokerConfig::default()
     });
     let limits = ResourceLimits::read();
-    let cores = choose_cores(arguments, &config, limits, &mut machine.findings)?;
+    let dir = match arguments.data_dir == Path::new(".") && config.is_chosen("data.dir") {
+        true => &config.data_dir,
+        false => &arguments.data_dir,
+    };
+    machine.findings.extend(check_data_dir(dir));
+    let cores = choose_cores(dir, &config, limits, &mut machine.findings)?;
     let account = MemoryAccount::new(&config, limits.memory, cores.max_shards());
     let shards = account.shards();
     machine.findings.push(finding(
@@ -147,20 +154,35 @@ fn settings(file: Option<&Path>) -> anyhow::Result<BrokerConfig> {
     Ok(layers.build()?)
 }
 
+fn check_data_dir(dir: &Path) -> Option<corelog_runtime::Finding> {
+    if has_properties(dir) || dir.join(IMPORT).exists() {
+        // The probe of the file system reports a data directory that cannot be used at all.
+        return probe_permissions(dir, &[&STATE_DIRS[..], &[IMPORT]].concat()).ok()?;
+    }
+    // Without its last slash, the path of a file or a dangling link is found too.
+    let dir = PathBuf::from_iter(dir);
+    let nearest = dir.ancestors().find(|it| it.symlink_metadata().is_ok())?;
+    let is_in_the_way = match nearest.metadata() {
+        Ok(found) => !found.is_dir(),
+        // The broker's user may be allowed to follow the link.
+        Err(error) => error.kind() != ErrorKind::PermissionDenied,
+    };
+    let what = format!("{} is no directory, and no link to one.", nearest.display());
+    let mend =
+        "If it links to a volume, mount that. Otherwise choose another data directory.".to_owned();
+    is_in_the_way.then(|| finding(Severity::Blocker, (what, mend)))
+}
+
 /// What it cannot find out becomes a warning, since the broker may run as another user and on other
 /// CPUs than this command.
 fn choose_cores(
-    arguments: &DoctorArguments,
+    dir: &Path,
     config: &BrokerConfig,
     limits: ResourceLimits,
     findings: &mut Vec<corelog_runtime::Finding>,
 ) -> anyhow::Result<CoreChoice> {
     let mut warn =
         |what, mend: &str| findings.push(finding(Severity::Warning, (what, mend.to_owned())));
-    let dir = match arguments.data_dir == Path::new(".") && config.is_chosen("data.dir") {
-        true => &config.data_dir,
-        false => &arguments.data_dir,
-    };
     let is_physical = defaults_to_physical_cores(dir).unwrap_or_else(|error| {
         let what = format!("The choice of cores assumes a new data directory: {error}.");
         warn(what, "Run this command as the broker's user.");

@@ -47,7 +47,7 @@ const PORTS_PLACEHOLDER: &str = "ports.json.tmp";
 
 const DATA: &str = "data";
 /// The subdirectories whose contents show that a broker has stored state.
-const STATE_DIRS: [&str; 3] = ["metadata", "journal", DATA];
+pub const STATE_DIRS: [&str; 3] = ["metadata", "journal", DATA];
 /// Holds another broker's partition directories until they are imported.
 pub const IMPORT: &str = "import";
 

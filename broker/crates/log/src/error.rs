@@ -11,6 +11,7 @@ use super::canary::{Canary, is_planted};
 use super::paths::JOURNAL_FOLDER;
 
 const MISSING_FILE: &str = "No such file or directory (os error 2)";
+const OWNER_REMEDY: &str = "; the data directory and its files must belong to the broker's user";
 
 /// Why a log directory stopped accepting writes. The failure lasts until the broker restarts: after
 /// a failed write or fsync the disk's contents are unknown, and a successful retry proves nothing
@@ -33,6 +34,7 @@ impl LogFailure {
             path: path.to_owned(),
             reason: match error.kind() {
                 io::ErrorKind::NotFound => MISSING_FILE.to_owned(),
+                io::ErrorKind::PermissionDenied => format!("{error}{OWNER_REMEDY}"),
                 _ => error.to_string(),
             },
         }
@@ -296,7 +298,7 @@ fn remedy(operation: &str, error: &io::Error) -> &'static str {
         "; check the disk and the file's permissions, and start again: nothing was given up. For a \
          bad sector, see \"Unreadable files\" in the manual's faults.md"
     } else if error.kind() == io::ErrorKind::PermissionDenied {
-        "; the data directory and its files must belong to the broker's user"
+        OWNER_REMEDY
     } else {
         ""
     }

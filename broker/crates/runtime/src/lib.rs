@@ -89,7 +89,7 @@ pub use probe::{
 pub use rate_limiter::RateLimiter;
 pub use read_buffer::ReadBuffer;
 #[doc(hidden)]
-pub use real::sync_tree;
+pub use real::{probe_permissions, sync_tree};
 pub use resource_limits::ResourceLimits;
 #[doc(hidden)]
 pub use setup_error::cannot;

@@ -87,6 +87,7 @@ pub fn probe_machine_for(engine: Option<IoEngine>, data_dir: &Path) -> MachineRe
         probe_locked_memory(&mut report);
     }
     probe_open_files(&mut report);
+    probe_file_size(&mut report);
     file_system::probe(&mut report, data_dir);
     report
 }
@@ -149,6 +150,18 @@ fn probe_open_files(report: &mut MachineReport) {
             format!("The limit of open files is unknown: {error}."),
             "",
         ),
+    }
+}
+
+fn probe_file_size(report: &mut MachineReport) {
+    if let Ok((soft, _)) = limit(libc::RLIMIT_FSIZE)
+        && soft != libc::RLIM_INFINITY
+    {
+        report.add(
+            Severity::Warning,
+            format!("A file may have {soft} bytes; a write to a larger journal or segment fails."),
+            "Lift the limit: `ulimit -f unlimited`, or LimitFSIZE=infinity in the unit.",
+        );
     }
 }
 

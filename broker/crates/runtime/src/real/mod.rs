@@ -22,4 +22,4 @@ pub(super) use file::DirectFile;
 #[cfg(not(feature = "glommio"))]
 pub(crate) use tcp::receive_now;
 pub(super) use tcp::{TcpStream, send_now};
-pub use tree_sync::sync_tree;
+pub use tree_sync::{probe_permissions, sync_tree};

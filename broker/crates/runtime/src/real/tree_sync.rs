@@ -10,9 +10,14 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{Access, AtFlags, CWD, Mode, accessat};
+use rustix::io::Errno;
+use rustix::process::geteuid;
+
 use super::parallel_map::parallel_open;
 use super::syncfs::{SYNCFS_FILES_MIN, sync_file_system_of};
 use crate::fs::{at, is_full, is_out_of_descriptors};
+use crate::probe::{Finding, Severity};
 
 /// Writing this much for other programs is taken to cost as much as the fsync of one file. Most of
 /// the files have nothing to write.
@@ -22,6 +27,9 @@ const DIRTY_BYTES_PER_FILE: u64 = 16 << 10;
 pub fn sync_tree(root: &Path, dirs: &[&str], local_dirs: &[&str], since_ns: i64) -> io::Result<()> {
     let tree =
         Tree::walk(root, dirs, local_dirs, since_ns).map_err(|error| at("list", root, &error))?;
+    if let Some(Finding { what, mend, .. }) = tree.unwritable.as_deref().map(explain_unwritable) {
+        tracing::warn!("{what} {mend}");
+    }
     for paths in tree.by_device.into_values() {
         let paths: Vec<_> = paths.files.into_iter().chain(paths.dirs).collect();
         let tolerated_bytes = paths.len() as u64 * DIRTY_BYTES_PER_FILE;
@@ -52,11 +60,30 @@ pub fn sync_tree(root: &Path, dirs: &[&str], local_dirs: &[&str], since_ns: i64)
     Ok(())
 }
 
+/// Warns as [`sync_tree`] does if this user may not write a file in `dirs`, and fsyncs nothing.
+pub fn probe_permissions(root: &Path, dirs: &[&str]) -> io::Result<Option<Finding>> {
+    let tree = Tree::walk(root, dirs, &[], i64::MAX)?;
+    Ok(tree.unwritable.as_deref().map(explain_unwritable))
+}
+
+fn explain_unwritable(path: &Path) -> Finding {
+    Finding {
+        severity: Severity::Warning,
+        what: format!(
+            "This user may not write {}, and a failed write stops a whole shard's writes.",
+            path.display()
+        ),
+        mend: "The data directory and its files must belong to the broker's user.".to_owned(),
+    }
+}
+
 #[derive(Default)]
 struct Tree {
     by_device: BTreeMap<u64, Paths>,
     /// Why a part of the tree is left out.
     unreadable: Option<io::Error>,
+    /// One of the paths that this user may not write, as after a run as root.
+    unwritable: Option<PathBuf>,
 }
 
 #[derive(Default)]
@@ -71,6 +98,8 @@ impl Tree {
         let root = fs::canonicalize(root)?;
         let mut top = Listing::read(&root, i64::MIN)?;
         let device = top.device;
+        // Operators keep their own files here. A start fails at once for one of the broker's.
+        top.unwritable = None;
         let is_among = |path: &Path, names: &[&str]| names.iter().any(|it| path.ends_with(it));
         top.links.retain(|it| is_among(it, dirs));
         top.dirs.retain(|it| {
@@ -99,6 +128,7 @@ impl Tree {
         let paths = self.by_device.entry(listing.device).or_default();
         paths.dirs.extend(listing.has_changed.then_some(dir));
         paths.files.append(&mut listing.files);
+        self.unwritable = self.unwritable.take().or(listing.unwritable);
         for link in listing.links {
             match fs::canonicalize(&link).and_then(|it| Ok((fs::metadata(&it)?, it))) {
                 Ok((found, target)) if found.is_dir() => {
@@ -133,6 +163,9 @@ impl Tree {
         if error.kind() != ErrorKind::NotFound {
             self.unreadable = Some(at("list", path, error));
         }
+        if error.kind() == ErrorKind::PermissionDenied {
+            self.unwritable = Some(path.to_owned());
+        }
     }
 }
 
@@ -145,22 +178,32 @@ struct Listing {
     files: Vec<PathBuf>,
     dirs: Vec<PathBuf>,
     links: Vec<PathBuf>,
+    unwritable: Option<PathBuf>,
 }
 
 impl Listing {
     fn read(dir: &Path, since_ns: i64) -> io::Result<Self> {
         let is_old = |it: &fs::Metadata| it.ctime() < since_ns / 1_000_000_000;
+        let user = geteuid().as_raw();
+        let is_own = |it: &fs::Metadata| it.uid() == user && it.mode() & Mode::WUSR.bits() != 0;
         let found = fs::metadata(dir)?;
         let mut listing = Self {
             device: found.dev(),
             has_changed: !is_old(&found),
+            unwritable: (!is_own(&found) && is_write_denied(dir)).then(|| dir.to_owned()),
             ..Self::default()
         };
         for entry in fs::read_dir(dir)? {
             let entry = entry?;
             let kind = entry.file_type()?;
-            if kind.is_file() && !entry.metadata().is_ok_and(|it| is_old(&it)) {
-                listing.files.push(entry.path());
+            if kind.is_file() {
+                let found = entry.metadata();
+                if !found.as_ref().is_ok_and(is_old) {
+                    listing.files.push(entry.path());
+                }
+                if !found.as_ref().is_ok_and(is_own) && is_write_denied(&entry.path()) {
+                    listing.unwritable = Some(entry.path());
+                }
             } else if kind.is_dir() && entry.file_name() != "lost+found" {
                 listing.dirs.push(entry.path());
             } else if kind.is_symlink() {
@@ -169,6 +212,10 @@ impl Listing {
         }
         Ok(listing)
     }
+}
+
+fn is_write_denied(path: &Path) -> bool {
+    accessat(CWD, path, Access::WRITE_OK, AtFlags::EACCESS) == Err(Errno::ACCESS)
 }
 
 fn device_of(path: &Path) -> Option<u64> {
@@ -202,11 +249,45 @@ fn sync_each(paths: &[PathBuf]) -> io::Result<Option<io::Error>> {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-    use std::os::unix::fs::symlink;
+    use std::os::unix::fs::{PermissionsExt, symlink};
 
-    use rustix::fs::{CWD, Mode, mkfifoat};
+    use rustix::fs::mkfifoat;
 
     use super::*;
+
+    #[test]
+    fn a_file_or_directory_that_may_not_be_written_is_named() {
+        // Another user may not be able to enter `TMPDIR`.
+        let scratch = tempfile::tempdir_in("/tmp").unwrap();
+        let root = scratch.path().canonicalize().unwrap();
+        let set_mode = |path: &str, mode| {
+            fs::set_permissions(root.join(path), fs::Permissions::from_mode(mode)).unwrap();
+        };
+        let probe_without_root = || {
+            let probe = || {
+                #[expect(unsafe_code, reason = "rustix lacks this call")]
+                // SAFETY: the call takes no pointers. It changes only this thread, and only root's.
+                let _ = unsafe { libc::setfsuid(65_534) };
+                probe_permissions(&root, &["data"]).unwrap()
+            };
+            std::thread::scope(|it| it.spawn(probe).join().unwrap())
+        };
+        fs::create_dir_all(root.join("data/t-0")).unwrap();
+        for file in ["data/t-0/log", "notes"] {
+            fs::write(root.join(file), "bytes").unwrap();
+        }
+        for dir in ["", "data", "data/t-0"] {
+            set_mode(dir, 0o755);
+        }
+        set_mode("notes", 0o444);
+        assert_eq!(probe_without_root(), None);
+        for (path, mode) in [("data/t-0/log", 0o444), ("data/t-0", 0o555), ("data", 0)] {
+            set_mode(path, mode);
+            let expected = explain_unwritable(&root.join(path));
+            assert_eq!(probe_without_root(), Some(expected));
+            set_mode(path, 0o755);
+        }
+    }
 
     #[test]
     fn a_tree_includes_its_ancestors_and_the_targets_of_its_links() {

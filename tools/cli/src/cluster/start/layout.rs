@@ -280,24 +280,31 @@ fn check(arguments: &StartArguments, config: &BrokerConfig, path: &Path) -> Resu
         )));
     }
     let nodes = &config.cluster_nodes;
+    // A broker that only leaves `cluster.nodes` would keep its replicas and its vote.
+    if arguments
+        .count()
+        .is_some_and(|count| usize::from(count) < nodes.len())
+    {
+        return Err(UsageError(format!(
+            "`cluster.nodes` in {} has {} brokers: leave the option out, or choose another \
+             --data-dir for a new cluster",
+            path.display(),
+            nodes.len()
+        )));
+    }
     let host = arguments
         .host
         .as_ref()
         .map(|host| host.trim_matches(['[', ']']));
     let differs = if nodes.is_empty() {
-        "no brokers".to_owned()
-    } else if arguments
-        .count()
-        .is_some_and(|count| usize::from(count) < nodes.len())
-    {
-        format!("{} brokers", nodes.len())
+        "no brokers"
     } else if nodes
         .iter()
         .any(|(_, it)| host.is_some_and(|host| host != it.host()))
     {
-        "another host".to_owned()
+        "another host"
     } else if arguments.free_ports && has_usual_ports(nodes) {
-        "the usual ports".to_owned()
+        "the usual ports"
     } else {
         return Ok(());
     };

@@ -120,7 +120,9 @@ fn trouble(reported: NodeTrouble) -> Trouble {
 
 fn usual_remedy(kind: TroubleKind) -> &'static str {
     match kind {
-        TroubleKind::LogWriteFailed => "check its disk, then restart the broker",
+        TroubleKind::LogWriteFailed => {
+            "check its disk and who owns its files, then restart the broker"
+        }
         TroubleKind::DiskFull => {
             "lower `retention.bytes` or `retention.ms` of the largest topics, enlarge the disk, or move \
              replicas away with `corelog topic reassign`"
