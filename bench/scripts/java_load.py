@@ -29,8 +29,9 @@ def java_command(program: str, folder: Path, jars: Path, settings: Sequence[str]
     """Compiles the program in the folder. All its clients get the settings."""
     classes, source = folder / f"{program}.classes", SOURCES / f"{program}.java"
     run(["javac", "-proc:none", "-d", classes, "-cp", f"{jars}/*", "-sourcepath", SOURCES, source], COMPILE_S)
+    # The heap must hold what a load remembers of two hours. Growing it would take a full collection of seconds.
     return [
-        "java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData",
+        "java", "-Xms768m", "-Xmx768m", "-Xmn64m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData",
         "-Dorg.slf4j.simpleLogger.showDateTime=true", "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS",
         *(f"-Dclient.{it}" for it in settings), "-cp", f"{classes}:{jars}/*", program,
     ]

@@ -80,6 +80,10 @@ class MixedLoad:
         # Retention would overtake the readers that begin at the partitions' starts.
         for topic in TOPICS:
             self._cluster.corelog("config", "set", "--topic", topic.name, "retention.ms=-1")
+        # At its next check, a leader still deletes what its followers have deleted already.
+        checks = partial(self._cluster.total, "retention_checks_total")
+        two_rounds = checks() + 2 * sum(len(it.replicas) for it in self._cluster.partitions())
+        until("retention has checked each replica again", lambda: checks() >= two_rounds, step=1)
         again = self.read_again(*TOPICS)
         self._consumers.raise_errors()
         self._consumers.stop()
