@@ -61,6 +61,20 @@ fn a_broker_starts_again_on_its_directory_in_the_same_process() {
 }
 
 #[test]
+fn the_error_of_a_taken_port_names_it_once_with_the_remedy() {
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = taken.local_addr().unwrap();
+    let dir = TempDir::new().unwrap();
+    let rejected = Broker::start(BrokerConfig {
+        listen: address.into(),
+        ..config(dir.path())
+    });
+    let error = rejected.err().expect("the port is taken").to_string();
+    assert_eq!(error.matches(&address.to_string()).count(), 1, "{error}");
+    assert!(error.ends_with("or configure another port"), "{error}");
+}
+
+#[test]
 fn a_failed_start_gives_everything_back() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let dir = TempDir::new().unwrap();

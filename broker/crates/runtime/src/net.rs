@@ -79,12 +79,8 @@ impl ListeningSocket {
         )?;
         // Allow binding while connections of the previous run are in TIME_WAIT.
         socket.set_reuse_address(true)?;
-        socket
-            .bind(&address.into())
-            .and_then(|()| socket.listen(BACKLOG))
-            .map_err(|error| {
-                io::Error::new(error.kind(), format!("listen on {address}: {error}"))
-            })?;
+        socket.bind(&address.into())?;
+        socket.listen(BACKLOG)?;
         Ok(Self(Bound::Real(socket.into())))
     }
 

@@ -86,7 +86,7 @@ use node::NodeParts;
 pub use resources::ResourceError;
 use resources::Resources;
 pub use shard_thread::ShardError;
-use sockets::{Sockets, bind_http, listen_error, machine_name};
+use sockets::{Sockets, bind_http, listen_error, listen_remedy, machine_name};
 use threads::Threads;
 
 /// A running broker. Dropping it shuts it down cleanly.
@@ -132,7 +132,7 @@ pub enum StartError {
     /// The `ssl.` settings or their files cannot be used.
     #[error("{0}")]
     Tls(String),
-    #[error("cannot listen on {address}: {source}")]
+    #[error("cannot listen on {address}: {source}{}", listen_remedy(.source))]
     Listen { address: String, source: io::Error },
     #[error("cannot start the executor of shard {shard}: {source}")]
     Executor { shard: ShardId, source: io::Error },

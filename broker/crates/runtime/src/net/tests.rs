@@ -128,7 +128,6 @@ fn a_port_in_use_is_rejected() {
     let address = first.local_addr().unwrap();
     let error = ListeningSocket::bind(address).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
-    assert!(error.to_string().contains(&address.to_string()), "{error}");
 }
 
 #[test]

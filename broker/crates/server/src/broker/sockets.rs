@@ -202,3 +202,16 @@ pub(super) fn listen_error(
     let address = address.to_string();
     |source| StartError::Listen { address, source }
 }
+
+/// The end of the message of [`StartError::Listen`].
+pub(super) fn listen_remedy(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::AddrInUse => "; stop what listens there, or configure another port",
+        io::ErrorKind::AddrNotAvailable => {
+            "; configure an address of this machine, and put the one that clients reach in \
+             `advertised.host` or `advertised.listeners`"
+        }
+        io::ErrorKind::PermissionDenied => "; a port below 1024 needs CAP_NET_BIND_SERVICE",
+        _ => "",
+    }
+}
