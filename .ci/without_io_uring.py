@@ -1,8 +1,6 @@
 #!/usr/bin/env python3
 """Runs a command as under Docker's default seccomp profile: io_uring's calls fail with EPERM."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

@@ -5,7 +5,6 @@ interface. Each runs under its id as the group id, by which the kernel marks the
 """
 
 import argparse
-import ctypes
 import fcntl
 import itertools
 import os
@@ -30,7 +29,6 @@ MKFS = {"ext4": ("mkfs.ext4", "-qF", "-b4096", "-N16384", "-Jsize=16", "-Enodisc
 # By default ext4 flushes the device every 5 s, which hides a missing fsync.
 # A snapshot has the UUID of its origin, which XFS rejects without `nouuid`.
 MOUNT_OPTIONS = {"ext4": "loop,noinit_itable,commit=30", "xfs": "loop,nouuid"}
-CLONE_NEWNS = 0x20000
 EXT4_IOC_SHUTDOWN, WITHOUT_LOG_FLUSH = 0x8004587D, 2
 SETTINGS = ("journal.file.bytes=4MiB", "shard.memory.bytes=256MiB")
 # So that a wrong clock gets its chance to delete something.
@@ -140,8 +138,10 @@ def mount_disks(cluster: Corelog, brokers: Iterable[int], seed: int, file_system
     """A disk for each of these brokers, which is mounted until the cluster ends."""
     disks = {broker: Disk(cluster.folder / f"disk-{broker}", seed + broker, file_system) for broker in brokers}
     # A disk's process would hang at its exit if it were the last to hold the file system that it serves.
-    if ctypes.CDLL(None).unshare(CLONE_NEWNS):
-        raise Failed("cannot create a mount namespace")
+    try:
+        os.unshare(os.CLONE_NEWNS)
+    except OSError as error:
+        raise Failed(f"cannot create a mount namespace: {error.strerror}") from error
     for disk in disks.values():
         disk.mount()
         cluster.callback(disk.unmount)
@@ -155,7 +155,7 @@ class FaultyMachines(Corelog):
         self.disks = mount_disks(self, self.ids, seed, "ext4")
         for broker in self.ids:
             (folder / f"clock-{broker}").write_bytes(bytes(8))
-        call("cc", "-shared", "-fPIC", "-o", folder / "wall_clock.so", ROOT / "bench/scripts/wall_clock.c")
+        call("cc", "-std=c23", "-shared", "-fPIC", "-o", folder / "wall_clock.so", ROOT / "bench/scripts/wall_clock.c")
         call("nft", "add table ip links")
         call("nft", "add chain ip links marks { type filter hook output priority 0; }")
         call("nft", "add chain ip links losses { type filter hook input priority 0; }")

@@ -21,7 +21,6 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import TypeVar
 
 import workloads
 from figures import machine, sections
@@ -33,8 +32,6 @@ from rig.metrics import scrape
 from rig.script import command_line
 from rig.wire import Partition
 from self_care import REPLICAS, STEP_S
-
-T = TypeVar("T")
 
 SHARDS = 2
 RECORD_BYTES = 1024
@@ -51,7 +48,7 @@ EAGER_BALANCING = (
 AT_REST_S = 5
 
 
-def in_turn(sides: Sequence[T], rounds: int) -> list[T]:
+def in_turn[T](sides: Sequence[T], rounds: int) -> list[T]:
     return [side for number in range(rounds) for side in sections.in_turn(sides, number)]
 
 

@@ -36,7 +36,7 @@ class Span(NamedTuple):
     ended: float
 
     @staticmethod
-    def since(began: float) -> "Span":
+    def since(began: float) -> Span:
         return Span(began, time.monotonic())
 
     @property
@@ -44,12 +44,12 @@ class Span(NamedTuple):
         return self.ended - self.began
 
     @staticmethod
-    def at(moment: str) -> "Span":
+    def at(moment: str) -> Span:
         """Of a date and time as logs print them."""
         monotonic = datetime.fromisoformat(moment).timestamp() - time.time() + time.monotonic()
         return Span(monotonic, monotonic)
 
-    def overlaps(self, other: "Span") -> bool:
+    def overlaps(self, other: Span) -> bool:
         return self.began <= other.ended and other.began <= self.ended
 
 
@@ -122,7 +122,7 @@ class CpuSeconds(NamedTuple):
     ran: float = 0
     waited: float = 0
 
-    def since(self, earlier: "CpuSeconds") -> "CpuSeconds":
+    def since(self, earlier: CpuSeconds) -> CpuSeconds:
         return CpuSeconds(self.ran - earlier.ran, self.waited - earlier.waited)
 
 

@@ -14,7 +14,7 @@ static const volatile int64_t *offset;
 
 __attribute__((constructor)) static void load(void) {
     original = dlsym(RTLD_NEXT, "clock_gettime");
-    offset = mmap(NULL, sizeof *offset, PROT_READ, MAP_SHARED, open(getenv("WALL_CLOCK_OFFSET"), O_RDONLY), 0);
+    offset = mmap(nullptr, sizeof *offset, PROT_READ, MAP_SHARED, open(getenv("WALL_CLOCK_OFFSET"), O_RDONLY), 0);
     if (offset == MAP_FAILED) {
         abort();
     }

@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from pathlib import Path
 from subprocess import DEVNULL, PIPE
-from typing import IO, Any, TypeVar
+from typing import IO, Any
 
 START, STOP = 180, 60
 ANY_PORT = "127.0.0.1:0"
@@ -31,7 +31,6 @@ WATCHDOG = 'read -r group && { read -r _; kill -9 "-$group"; }'
 Command = Sequence[str | Path]
 Environment = Mapping[str, str] | None
 Stream = int | IO[Any] | None
-T = TypeVar("T")
 
 
 class Failed(Exception):
@@ -98,7 +97,7 @@ class Process(subprocess.Popen[bytes]):
         """What was added to the log since this process started."""
         return self.log.read_bytes()[self._log_start :].decode(errors="replace") if self.log else ""
 
-    def wait_until_ready(self, look: Callable[[], T | None], timeout: float = START) -> T:
+    def wait_until_ready[T](self, look: Callable[[], T | None], timeout: float = START) -> T:
         """Like `until`, but fails as soon as the process has ended."""
 
         def look_while_running() -> T | None:
@@ -253,7 +252,7 @@ def require(holds: object, otherwise: str) -> None:
         raise Failed(otherwise)
 
 
-def until(what: str, look: Callable[[], T | None], timeout: float = START, step: float = 0.05) -> T:
+def until[T](what: str, look: Callable[[], T | None], timeout: float = START, step: float = 0.05) -> T:
     """Polls until the result is true. A failed connection or a truncated response is no result."""
     deadline = time.monotonic() + timeout
     while True:

@@ -42,7 +42,7 @@ static void exchange(void *address, greg_t *operand, int64_t width) {
     }
 }
 
-static void on_breakpoint(int signal, siginfo_t *info, void *context) {
+static void on_breakpoint(int, siginfo_t *, void *context) {
     greg_t *registers = ((ucontext_t *)context)->uc_mcontext.gregs;
     int64_t position = (char *)registers[REG_RIP] - 1 - image;
     const struct site *site = bsearch(&position, sites, SITES, sizeof *sites, by_position);
@@ -61,18 +61,18 @@ static void on_breakpoint(int signal, siginfo_t *info, void *context) {
 }
 
 // The first object is the program.
-static int find_image(struct dl_phdr_info *object, size_t size, void *unused) {
+static int find_image(struct dl_phdr_info *object, size_t, void *) {
     image = (char *)object->dlpi_addr;
     return 1;
 }
 
 __attribute__((constructor)) static void set_breakpoints(void) {
     if (strcmp(program_invocation_name, PROGRAM)) return;
-    dl_iterate_phdr(find_image, NULL);
+    dl_iterate_phdr(find_image, nullptr);
     hits = open(HITS, O_WRONLY | O_APPEND | O_CLOEXEC);
     int64_t first = sites[0].position / PAGE * PAGE, end = sites[SITES - 1].position + sites[SITES - 1].length;
     if (hits < 0 || mprotect(image + first, end - first, PROT_READ | PROT_WRITE | PROT_EXEC)) abort();
-    sigaction(SIGTRAP, &(struct sigaction){.sa_sigaction = on_breakpoint, .sa_flags = SA_SIGINFO}, NULL);
+    sigaction(SIGTRAP, &(struct sigaction){.sa_sigaction = on_breakpoint, .sa_flags = SA_SIGINFO}, nullptr);
     for (const struct site *site = sites; site < sites + SITES; site++) {
         char *code = image + site->position;
         // Another prefix may come before `lock`.

@@ -75,7 +75,8 @@ def build_library(broker: Path, folder: Path) -> list[str]:
     (folder / "sites.h").write_text(f"static const struct site sites[] = {{\n{''.join(sites)}}};\n")
     names = f'-DHITS="{folder}/hits"', f'-DPROGRAM="{broker}"'
     source = Path(__file__).with_suffix(".c")
-    run(["gcc", "-O1", "-shared", "-fPIC", *names, "-I", folder, source, "-o", folder / "breakpoints.so"], START)
+    gcc = "gcc", "-std=c23", "-O1", "-shared", "-fPIC"
+    run([*gcc, *names, "-I", folder, source, "-o", folder / "breakpoints.so"], START)
     return functions
 
 

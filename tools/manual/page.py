@@ -38,7 +38,7 @@ class Page:
         self.prose = PART.sub(lambda it: it["heading"] or "_" + "\n" * it[0].count("\n"), text)
 
     @staticmethod
-    def read(path: Path) -> "Page":
+    def read(path: Path) -> Page:
         return Page(os.path.relpath(path), path.read_text())
 
     def anchors(self) -> set[str]:

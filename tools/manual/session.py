@@ -29,7 +29,7 @@ class Session:
 
     @staticmethod
     @contextmanager
-    def open(guide: Guide, programs: Path, clients: Path, verbose: bool) -> Iterator["Session"]:
+    def open(guide: Guide, programs: Path, clients: Path, verbose: bool) -> Iterator[Session]:
         env = {name: os.environ[name] for name in INHERITED if name in os.environ}
         env |= {"CHECKOUT": str(ROOT), "PROGRAMS": str(programs), "CLIENTS": str(clients)}
         unshare = ["unshare", "--mount", "--net", "--pid", "--uts", "--fork", "--kill-child"]

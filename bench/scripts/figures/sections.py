@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from itertools import product
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import peers
 from launcher import Failed, run
@@ -19,8 +19,6 @@ from rig.cluster import Corelog
 from . import disks, machine
 from .java_client import FULL_SPEED, JOBS, JavaClient, Target, run_job, start_java
 from .tables import is_held
-
-T = TypeVar("T")
 
 DURABILITIES = ("written", "sync")
 SHARDS = (1, 2, 8, 16)
@@ -149,7 +147,7 @@ def require_loop_devices() -> None:
         raise Skipped("it needs root, and loop devices")
 
 
-def in_turn(sides: Sequence[T], number: int) -> Sequence[T]:
+def in_turn[T](sides: Sequence[T], number: int) -> Sequence[T]:
     """A B C, then C B A, so that a machine that drifts favours no side."""
     return sides[::-1] if number % 2 else sides
 

@@ -7,7 +7,7 @@ import tempfile
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Self, TypeVar
+from typing import Self
 
 from launcher import (
     START,
@@ -26,8 +26,6 @@ from .metrics import scrape
 from .wire import Partition, ask, metadata
 
 DESCRIBE_QUORUM = 55
-
-T = TypeVar("T")
 
 
 class Cluster(ExitStack):
@@ -130,7 +128,7 @@ class Cluster(ExitStack):
 
         return until("there is a controller", leader)
 
-    def wait_until(self, what: str, look: Callable[[], T | None], timeout: float = START) -> T:
+    def wait_until[T](self, what: str, look: Callable[[], T | None], timeout: float = START) -> T:
         """Like `until`, but fails as soon as a broker has ended."""
 
         def look_while_running() -> T | None:

@@ -7,7 +7,7 @@ import struct
 import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from launcher import START
 
@@ -16,8 +16,6 @@ PRODUCE, FETCH, LIST_OFFSETS, METADATA, CREATE_TOPICS = 0, 1, 2, 3, 19
 ANSWER = 5
 # A batch's length counts from here.
 LENGTH_ENDS_AT = 12
-
-T = TypeVar("T")
 
 
 class Response(io.BytesIO):
@@ -29,7 +27,7 @@ class Response(io.BytesIO):
     def string(self) -> str:
         return self.read(max(0, *self.take("h"))).decode()
 
-    def array(self, item: Callable[[], T]) -> list[T]:
+    def array[T](self, item: Callable[[], T]) -> list[T]:
         return [item() for _ in range(*self.take("i"))]
 
     def numbers(self) -> list[int]:

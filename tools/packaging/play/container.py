@@ -30,7 +30,7 @@ class Host:
 
 @dataclass
 class Probe:
-    passes: Callable[["Container"], bool]
+    passes: Callable[[Container], bool]
     period_s: float
     failures_max: int
 
