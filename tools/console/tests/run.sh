@@ -19,7 +19,7 @@ missing() {
     exit 3
 }
 
-node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)' || missing "Node.js 20 or newer"
+node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)' || missing "Node.js 26 or newer"
 if [ "$1" != lints ]; then
     CHROMIUM=${CHROMIUM:-$(command -v chromium || command -v chromium-browser)} || missing "Chromium (apt install chromium)"
 fi
