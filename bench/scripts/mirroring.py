@@ -80,7 +80,7 @@ def native_rate(binaries: Path, broker: Corelog, folder: Path) -> float:
 
 def mirror_maker(cache: Path, source: Client, target: Client, folder: Path) -> Command:
     """It has batches as large as the source's, since its default of 16 KiB would slow it."""
-    jars = peers.kept(cache / "mirror-maker", partial(download_jars, "mirror-maker"))
+    jars = peers.kept(cache / f"mirror-maker-{peers.kafka_version()}", partial(download_jars, "mirror-maker"))
     (file := folder / "mm2.properties").write_text(
         f"""
         clusters=kafka,corelog

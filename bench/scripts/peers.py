@@ -51,8 +51,12 @@ def version_of(*command: str | Path) -> str:
     return str(re.findall(r"\d+(?:\.\d+)+", run([*command, "--version"], START))[0])
 
 
+def kafka_version() -> str:
+    return str(re.findall("<kafka>(.+)</kafka>", POM.read_text())[0])
+
+
 def install_kafka(cache: Path) -> tuple[Path, str]:
-    version = re.findall("<kafka>(.+)</kafka>", POM.read_text())[0]
+    version = kafka_version()
     return kept(cache / f"kafka-{version}", partial(download_jars, "kafka-4")), version
 
 

@@ -34,18 +34,17 @@
       </dependencies>
     </profile>
     <profile>
-      <!-- The newest version that has connectors in the registry. -->
       <id>connect</id>
       <dependencies>
         <dependency>
           <groupId>org.apache.kafka</groupId>
           <artifactId>connect-runtime</artifactId>
-          <version>4.3.1</version>
+          <version>${kafka}</version>
         </dependency>
         <dependency>
           <groupId>org.apache.kafka</groupId>
           <artifactId>connect-file</artifactId>
-          <version>4.3.1</version>
+          <version>${kafka}</version>
         </dependency>
         <dependency>
           <groupId>org.slf4j</groupId>
@@ -93,12 +92,12 @@
         <dependency>
           <groupId>org.apache.kafka</groupId>
           <artifactId>connect-mirror</artifactId>
-          <version>4.3.1</version>
+          <version>${kafka}</version>
         </dependency>
         <dependency>
           <groupId>org.apache.kafka</groupId>
           <artifactId>connect-runtime</artifactId>
-          <version>4.3.1</version>
+          <version>${kafka}</version>
         </dependency>
         <dependency>
           <groupId>org.slf4j</groupId>

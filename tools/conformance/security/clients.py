@@ -66,7 +66,7 @@ CLIENTS = {
     "confluent-kafka": Client(python("confluent-kafka"), *LIBRDKAFKA_ERRORS),
     "kafka-python-3": Client(python("kafka-python-3"), *KAFKA_PYTHON_ERRORS),
     "kafkajs": Client(
-        [f"{INSTALLED}/nodejs/nodejs_wheel/bin/node", f"{INSTALLED}/node/login.mjs"],
+        ["node", f"{INSTALLED}/node/login.mjs"],
         "KafkaJSSASLAuthenticationError", "unable to verify|self-signed", "Topic authorization failed",
     ),
     "franz-go": Client(

@@ -63,7 +63,7 @@ func Begin(module string) {
 
 // Chosen tells whether a check is to run: CHECKS is what their names begin with, separated by |.
 func chosen(name string) bool {
-	for _, prefix := range strings.Split(os.Getenv("CHECKS"), "|") {
+	for prefix := range strings.SplitSeq(os.Getenv("CHECKS"), "|") {
 		if strings.HasPrefix(name, prefix) {
 			return true
 		}
