@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Starts the image with Testcontainers' Kafka modules, on a real Docker, after `build.sh docker`.
-# Each program passes its broker's address to round_trip.sh, which needs kcat. The module for Node needs Node 22.
+# Each program passes its broker's address to round_trip.sh, which needs kcat.
+# The programs need Python 3.14, Go 1.27, Node.js 26, and Java 25 with Maven 3.10.
 #
 #   run.sh install DIR [LANGUAGE...]    downloads the modules into DIR, and compiles the programs
 #   run.sh check DIR [LANGUAGE...]      needs no network, and pulls no image
@@ -16,13 +17,16 @@ export TESTCONTAINERS_RYUK_DISABLED=true TESTCONTAINERS_CHECKS_DISABLE=true
 # Inside a container, the modules would pull an image to find the host.
 export TESTCONTAINERS_HOST_OVERRIDE=localhost TESTCONTAINERS_CONNECTION_MODE=docker_host
 
-install_python() { python3 -m pip install --quiet --no-compile --target "$directory/python" testcontainers==4.15.0; }
+# The module imports packaging, but does not declare it.
+install_python() {
+    python3 -m pip install --quiet --no-compile --target "$directory/python" testcontainers==4.16.0 packaging==26.4
+}
 check_python() { PYTHONPATH=$directory/python python3 -B start.py "$image"; }
 
 install_go() { go build -o "$directory/go" .; }
 check_go() { "$directory/go" "$image"; }
 
-# With testcontainers 12.2.2, this version of the module ignores the wait strategy.
+# With testcontainers 12.2.2 to 12.2.4, this version of the module ignores the wait strategy.
 install_node() { npm install --silent --ignore-scripts --prefix "$directory" {testcontainers,@testcontainers/kafka}@12.2.0; }
 check_node() { NODE_PATH=$directory/node_modules node start.cjs "$image"; }
 
