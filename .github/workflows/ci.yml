@@ -45,9 +45,7 @@ jobs:
         run: tools/packaging/build.sh docker
       - name: Run the image and compose.yaml
         run: tools/packaging/check_docker.sh
-      - uses: actions/setup-node@v4
-        with:
-          node-version: 24
+      - uses: ./.github/actions/languages
       - name: Start the image with Testcontainers
         run: |
           tools/packaging/testcontainers/run.sh install "$RUNNER_TEMP/testcontainers"

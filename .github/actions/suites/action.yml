@@ -9,6 +9,7 @@ inputs:
 runs:
   using: composite
   steps:
+    - uses: ./.github/actions/languages
     - id: rust
       shell: bash
       run: |
