@@ -13,7 +13,7 @@ use corelog_protocol::{
     Acks, BrokerId, ErrorCode, IsolationLevel, Offset, PartitionIndex, Timestamp, TopicId,
 };
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 
 use crate::harness::{BrokerProcess, Connect, NewTopicBuilder, RawClient, batch_of, frame, until};

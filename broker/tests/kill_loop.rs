@@ -23,7 +23,7 @@ use corelog_client::{
     ProducerRecord, SeekTo, TopicPartition,
 };
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use corelog_protocol::record::*;
 use corelog_protocol::{Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
-use rand::Rng;
+use rand::RngExt;
 
 use crate::counting_allocator::measure;
 use crate::damage::{damage, seeded};

@@ -120,13 +120,13 @@ use_rust() {
     cp "$CHECKOUT/rust-toolchain.toml" .
     cargo() {
         [ "$1" = run ] || { command cargo --offline "$@"; return; }
-        local client tokio
-        client=$(ls -t "$PROGRAMS"/deps/libcorelog_client-*.rlib | sed -n 1p)
+        local client tokio libraries=("$PROGRAMS"/build/*/*/out)
+        client=$(ls -t "$PROGRAMS"/build/corelog-client/*/out/libcorelog_client-*.rlib | sed -n 1p)
         # Of several builds of tokio, the client names the one that it uses.
-        for tokio in "$PROGRAMS"/deps/libtokio-*.rlib; do
+        for tokio in "$PROGRAMS"/build/tokio/*/out/libtokio-*.rlib; do
             ! grep -qF "$(basename "${tokio##*-}" .rlib)" "$client" || break
         done
-        rustc --edition 2024 -D warnings -C panic=abort -L "dependency=$PROGRAMS/deps" \
+        rustc --edition 2024 -D warnings -C panic=abort "${libraries[@]/#/-Ldependency=}" \
             --extern "corelog_client=$client" --extern "tokio=$tokio" src/main.rs
         # In the background, the job's signals must reach the program.
         if [ $BASHPID = $$ ]; then ./main; else exec ./main; fi

@@ -2,6 +2,9 @@
 
 use std::process::ExitCode;
 
+// A dependency only for its features: see Cargo.toml.
+use jsonwebtoken as _;
+
 fn main() -> ExitCode {
     corelog_cli::main(env!("BUILT_VERSION"))
 }

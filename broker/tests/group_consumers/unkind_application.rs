@@ -12,7 +12,7 @@ use corelog_client::{
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::runtime::Builder;
 use tokio::sync::watch;
 

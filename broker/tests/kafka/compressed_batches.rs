@@ -3,7 +3,7 @@
 use corelog_protocol::record::{BATCH_PREFIX_BYTES, BatchBuilder, patch_max_timestamp};
 use corelog_protocol::{Compression, ErrorCode, Timestamp};
 use rand::rngs::StdRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
 
 use super::KafkaClient;

@@ -15,7 +15,7 @@ use corelog_client::{
     PartitionIndex, ProduceError, Producer, ProducerRecord, RecordMetadata, SeekTo, TopicPartition,
 };
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 

@@ -121,7 +121,7 @@ impl NodeQueue {
     pub(super) fn is_silent(&self) -> bool {
         let relaxed = Ordering::Relaxed;
         let count = |ticks: u32| (ticks > 0).then(|| ticks.saturating_add(1));
-        let before = self.wait_ticks.fetch_update(relaxed, relaxed, count);
+        let before = self.wait_ticks.try_update(relaxed, relaxed, count);
         before.is_ok_and(|ticks| ticks >= UNRESPONSIVE_TICKS)
     }
 

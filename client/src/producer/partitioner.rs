@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use corelog_protocol::{PartitionIndex, partition_for_key};
-use rand::Rng;
+use rand::RngExt;
 
 use super::shared::TopicAccumulators;
 use crate::config::{KeyHash, Partitioner, ProducerSettings};

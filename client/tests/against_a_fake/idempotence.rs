@@ -4,7 +4,7 @@
 use corelog_client::{ErrorCode, ProduceError, Producer};
 use futures_util::future::join_all;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::fake::FakeBroker;
 use crate::log::Topic;

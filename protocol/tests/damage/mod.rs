@@ -1,7 +1,7 @@
 //! Seeded byte corruption. A failing test prints its seed.
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// A generator whose seed `CORELOG_TEST_SEED` sets.
 pub(crate) fn seeded() -> StdRng {

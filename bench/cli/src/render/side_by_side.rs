@@ -108,13 +108,13 @@ impl SideBySide {
     }
 
     pub(crate) fn json(&self) -> Json<'_> {
-        let rounds = self.runs.runs.chunks_exact(2);
+        let rounds = self.runs.runs.as_chunks().0.iter();
         Json {
             outcome: &self.outcome,
             targets: &self.names,
             figures: self.pairs(),
             rounds: rounds
-                .map(|it| [it[0].report.json(), it[1].report.json()])
+                .map(|[first, second]| [first.report.json(), second.report.json()])
                 .collect(),
         }
     }
@@ -150,9 +150,10 @@ impl Pair {
             (!figures.is_empty()).then(|| crate::results::median(figures))
         };
         let ratios = || {
-            row.figures
-                .chunks_exact(2)
-                .filter_map(|it| ratio(it[0], it[1]))
+            let (pairs, _) = row.figures.as_chunks();
+            pairs
+                .iter()
+                .filter_map(|&[first, second]| ratio(first, second))
         };
         let medians = [of(0), of(1)];
         Self {

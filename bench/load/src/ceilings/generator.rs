@@ -74,7 +74,7 @@ fn frame_of(length: usize) -> Vec<u8> {
 
 fn take(budget: &AtomicU64, bytes: u64) -> bool {
     budget
-        .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
+        .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
             left.checked_sub(bytes)
         })
         .is_ok()

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use corelog_testbed::payload::Stamp;
 use rand::distr::Alphanumeric;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::timer::Timer;
 use super::{ClientThread, KeyDistributor, ShareRun};

@@ -7,7 +7,7 @@ use std::array;
 use std::sync::LazyLock;
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const ALPHABET: u8 = 26;
 const LENGTHS: [usize; 2] = [32_768, 32_749];

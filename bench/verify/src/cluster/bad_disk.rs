@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use corelog_client::{Consumer, PartitionIndex, PartitionInfo, TopicPartition};
 use corelog_testbed::interrupt;
 use corelog_testbed::security::client_config;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::task::spawn_blocking;

@@ -11,7 +11,7 @@ use corelog_collections::DynSort;
 use corelog_protocol::record::BatchView;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// Bytes before a flipped bit by which its place is recognized later.
 const CONTEXT_BYTES: usize = 64;

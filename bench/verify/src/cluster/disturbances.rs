@@ -10,7 +10,7 @@ use corelog_client::{BrokerId, Drain, Durability, Election, ElectionKind, Partit
 use futures_util::future::{try_join, try_join_all};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rustix::process::Signal;
 use tokio::sync::MutexGuard;
 
@@ -162,7 +162,7 @@ impl Cluster {
         let others: Vec<i32> = ids.into_iter().filter(|id| *id != one).collect();
         // Partition the broker from all peers, or from just one.
         let count = if random.random() { others.len() } else { 1 };
-        let others = others.choose_multiple(random, count);
+        let others = others.sample(random, count);
         let (outwards, inwards): (Vec<Link>, Vec<Link>) =
             others.map(|&other| ((one, other), (other, one))).unzip();
         let links = match random.random_range(0..4) {

@@ -12,7 +12,7 @@ use corelog_client::{
 };
 use corelog_collections::InsertAll;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
 
 use super::errors::ReaderError;

@@ -1,7 +1,7 @@
 //! The input, as a function of the seed: the producer and the model each generate it.
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 pub(super) const WINDOW_MS: u64 = 2000;
 pub(super) const JOIN_WINDOW_MS: u64 = 200;

@@ -10,7 +10,7 @@ use corelog_client::{
 };
 use corelog_testbed::payload::Payloads;
 use futures_util::FutureExt;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::client::{ClientCommand, ClientControl, ClientExit};

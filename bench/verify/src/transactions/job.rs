@@ -3,7 +3,7 @@
 
 use anyhow::{Context, Result};
 use corelog_client::{PartitionIndex, ProducerRecord, TransactionError, Transform, TransformError};
-use rand::Rng;
+use rand::RngExt;
 
 use super::client::{ClientCommand, ClientControl, ClientExit};
 use super::history::Owner;

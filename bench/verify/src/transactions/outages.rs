@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_protocol::native::ApiKey;
-use rand::Rng;
+use rand::RngExt;
 
 use super::Run;
 use super::proxy::Trap;

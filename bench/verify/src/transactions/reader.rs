@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use corelog_client::Consumer;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::history::{Cursor, Pass};

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use corelog_testbed::interrupt;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::client::{Client, ClientCommand, ClientControl, ClientExit};

@@ -23,8 +23,8 @@ const SALT_BYTES: usize = 32;
 
 fn random_bytes() -> [u8; SALT_BYTES] {
     let mut bytes = [0; SALT_BYTES];
-    for chunk in bytes.chunks_exact_mut(8) {
-        chunk.copy_from_slice(&corelog_runtime::random_u64().to_le_bytes());
+    for chunk in bytes.as_chunks_mut().0 {
+        *chunk = corelog_runtime::random_u64().to_le_bytes();
     }
     bytes
 }

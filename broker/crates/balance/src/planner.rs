@@ -33,7 +33,7 @@ use self::loads::Loads;
 use crate::cluster::{BrokerState, Cluster, Partition};
 
 /// A partition's brokers, the preferred leader first.
-type Assignment = SmallVec<[usize; 4]>;
+type Assignment = SmallVec<usize, 4>;
 
 pub(crate) struct Planner<'a> {
     cluster: &'a Cluster,

@@ -13,7 +13,8 @@ pub fn broker_binary() -> &'static Path {
             return path.into();
         }
         let test = env::current_exe().unwrap();
-        let profile_dir = test.ancestors().nth(2).unwrap();
+        // A test is in PROFILE/build/PACKAGE/HASH/out.
+        let profile_dir = test.ancestors().nth(5).unwrap();
         // Cargo builds a program only for the tests and benches of its own package.
         if env::var_os("CARGO_PKG_NAME").is_some_and(|it| it != "corelog-broker") {
             build(profile_dir.parent().unwrap());

@@ -146,7 +146,7 @@ impl SendBuffer {
     }
 
     /// The start of what is unsent, within the limits of one write.
-    fn next_slices<'a>(&'a self) -> SmallVec<[IoSlice<'a>; 8]> {
+    fn next_slices<'a>(&'a self) -> SmallVec<IoSlice<'a>, 8> {
         let parts = self.gaps.iter().zip(&self.parts).skip(self.sent.part);
         let mut slices = SmallVec::with_capacity(MAX_SLICES.min(3 * parts.len() + 1));
         let mut left = BATCH_BYTES;

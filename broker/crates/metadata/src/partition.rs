@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 use super::{LogReport, Placement};
 
 /// A list of brokers. Up to four are stored inline, so copying a topic does not allocate for them.
-pub type Replicas = SmallVec<[BrokerId; 4]>;
+pub type Replicas = SmallVec<BrokerId, 4>;
 
 /// What `corelog cluster recover` adds to epochs, which have only 31 bits.
 #[doc(hidden)]

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use corelog_collections::InsertAll;
 use corelog_runtime::sleep;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::store::{Deletions, PAGE_KEYS, Part, Validator, below};
 use crate::{Entry, ErrorKind, Fetched, StoreError};

@@ -224,8 +224,8 @@ impl StreamWriter {
         let length = payload.clone().map(<[u8]>::len).sum();
         let header = FrameHeader::for_frame(self.kind, STREAM_API, 0, metadata, length, &LIMITS)?;
         let header = header.encode();
-        let mut parts: smallvec::SmallVec<[IoSlice<'_>; 8]> =
-            smallvec::smallvec![IoSlice::new(&header), IoSlice::new(metadata)];
+        let mut parts =
+            smallvec::SmallVec::<_, 8>::inline([IoSlice::new(&header), IoSlice::new(metadata)]);
         for piece in payload {
             parts.push(IoSlice::new(piece));
         }

@@ -258,8 +258,6 @@ fn parse_aborted(entries: &[u8]) -> Option<Vec<AbortedTransaction>> {
             last_offset: Offset::from_sentinel(entry.get_i64())?,
         })
     };
-    entries
-        .chunks_exact(ABORTED_ENTRY_BYTES)
-        .map(parse)
-        .collect()
+    let (entries, _) = entries.as_chunks::<ABORTED_ENTRY_BYTES>();
+    entries.iter().map(|it| parse(it)).collect()
 }

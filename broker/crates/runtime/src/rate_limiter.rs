@@ -30,7 +30,7 @@ impl RateLimiter {
     pub fn reserve(&self, cost: Duration, burst: Duration, now: Instant) -> Instant {
         let start = |paid_at| Instant::from_nanos(paid_at).max(now - burst);
         let charge = |paid_at| Some((start(paid_at) + cost).as_nanos());
-        let (Ok(before) | Err(before)) = self.paid_at.fetch_update(Relaxed, Relaxed, charge);
+        let (Ok(before) | Err(before)) = self.paid_at.try_update(Relaxed, Relaxed, charge);
         start(before)
     }
 

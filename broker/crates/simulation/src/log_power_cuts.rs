@@ -26,7 +26,7 @@ use corelog_runtime::testing::seeds;
 use corelog_runtime::{Simulator, sleep};
 use futures_util::future::select;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const SEEDS: u64 = 500;
 /// Few startups take more steps.

@@ -1,7 +1,7 @@
 //! Random settings for Kafka, and what Kafka gives a client without a login under them. Uses none
 //! of the broker's code.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 

@@ -46,8 +46,8 @@ impl Layers {
         }
         self.set(TableKind::Entries.of(bucket), key, value);
         if let (Layout::TimeLast { indexed: true, .. }, Some(time)) = (self.layout, time) {
-            let mut by_time = SmallVec::<[u8; 128]>::from_slice(&time.to_be_bytes());
-            by_time.extend_from_slice(key);
+            let mut by_time = SmallVec::<u8, 128>::inline(time.to_be_bytes());
+            by_time.extend(key);
             self.set(TableKind::ByTime.of(bucket), &by_time, value.and(Some(&[])));
         }
     }

@@ -40,7 +40,7 @@ impl Context<'_> {
         >,
         time: i64,
     ) -> Flow {
-        let inherited: SmallVec<[_; 8]> = self.headers().collect();
+        let inherited: SmallVec<_, 8> = self.headers().collect();
         let (has_key, has_value) = (!key.is_null(), encode_value.is_some());
         let buffer = &mut self.environment.buffer;
         buffer.clear();

@@ -18,7 +18,7 @@ use crate::{Key, Window};
 const PORTION: usize = if cfg!(test) { 2 } else { 1024 };
 
 type KeyAndItem<'a, K, V, O> = (K, &'a Item<V, O>);
-type StoredKey = SmallVec<[u8; 64]>;
+type StoredKey = SmallVec<u8, 64>;
 
 pub(crate) struct DueItems<V> {
     /// An item is due when the horizon has passed it by more than this.
@@ -180,7 +180,7 @@ impl<V: 'static> DueItems<V> {
                     (time, tiebreak),
                     &mut self.buffer,
                 )?;
-                self.cached.push_back(StoredKey::from_slice(&self.buffer));
+                self.cached.push_back(StoredKey::from(&self.buffer[..]));
             }
         }
         self.cached.make_contiguous().sort_unstable();
@@ -201,10 +201,10 @@ impl<V: 'static> DueItems<V> {
                     return ControlFlow::Break(());
                 }
                 if self.portion.len() == PORTION {
-                    self.next_portion = Some(StoredKey::from_slice(key));
+                    self.next_portion = Some(StoredKey::from(key));
                     return ControlFlow::Break(());
                 }
-                self.portion.push_back(StoredKey::from_slice(key));
+                self.portion.push_back(StoredKey::from(key));
                 ControlFlow::Continue(())
             })?;
         }

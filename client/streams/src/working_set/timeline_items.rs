@@ -12,7 +12,7 @@ use crate::Window;
 
 pub(super) struct Timeline<V, O> {
     /// Sorted by time and tiebreak. All have a value. Many keys have only one.
-    pub(super) items: SmallVec<[Item<V, O>; 1]>,
+    pub(super) items: SmallVec<Item<V, O>, 1>,
     /// Committed items that were removed since.
     pub(super) removed: Vec<Item<V, O>>,
     bytes: usize,

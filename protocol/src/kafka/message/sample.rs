@@ -1,7 +1,7 @@
 //! Random message generation for tests.
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::TopicId;
 use crate::kafka::Records;

@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::tests::{DECODERS, Decoder};
 use crate::kafka::message::sample::Random;

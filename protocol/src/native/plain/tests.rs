@@ -6,7 +6,7 @@ use std::fmt::Debug;
 
 use flatbuffers::FlatBufferBuilder;
 use rand::rngs::StdRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 
 use super::{PlainBuilder, PlainMessage};
 use crate::native::message::root;

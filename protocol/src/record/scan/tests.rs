@@ -7,7 +7,7 @@ use std::io::Write;
 use bytes::BytesMut;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::Compression::{self, Gzip, Lz4, Snappy, Zstd};

@@ -3,7 +3,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 use pkcs8::der::{Decode, Encode, asn1::Any};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 use KeyFileError::{NoKey, NoPassword, UnsupportedStore, WrongPassword};

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use corelog_testbed::payload::{Payloads, STAMP_AND_SENT};
 use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use serde::Deserialize;
 
 use super::{KeyDistributor, Load, check_backlog};

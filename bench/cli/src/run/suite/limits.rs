@@ -174,6 +174,10 @@ impl Suite<'_> {
         let frames = Frames::new(bytes.max(request), IN_FLIGHT, connections);
         let name = |core: usize| format!("segment-{core}");
         let mut targets = Vec::new();
+        #[expect(
+            clippy::needless_range_loop,
+            reason = "large batches have no zero-filled files"
+        )]
         for core in 0..servers {
             targets.push(if bytes < corelog_embedded::journal_bypass_bytes() {
                 Target::zero_filled(&self.zero_filled[core])

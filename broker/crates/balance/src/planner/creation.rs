@@ -70,7 +70,7 @@ impl Planner<'_> {
             (state(it), space, of_topic, of_racks[self.racks[it]], in_all)
         });
         let leader = leader.expect("the cluster has a broker");
-        self.assign(partition, Assignment::from_slice(&[leader]));
+        self.assign(partition, Assignment::from([leader]));
         self.id(leader)
     }
 

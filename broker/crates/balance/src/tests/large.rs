@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use corelog_metadata::BalanceRule;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::fixture::{Fixture, MINUTE};
 use super::id;

@@ -8,7 +8,7 @@ use corelog_protocol::BrokerId;
 use corelog_runtime::testing::seeds;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::fixture::{DISK_BYTES, Fixture, MINUTE};
 use super::id;

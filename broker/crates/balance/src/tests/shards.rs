@@ -6,7 +6,7 @@ use std::time::Duration;
 use corelog_metadata::{MetadataRecord, SLOTS_LEVEL, Slot};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::fixture::{Fixture, MINUTE};
 use crate::{SlotChange, TopicPartition};

@@ -3,7 +3,7 @@
 use corelog_runtime::testing::seeds;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::fixture::{Fixture, MINUTE};
 use super::rules::ROTATED;

@@ -3,7 +3,7 @@
 use corelog_runtime::testing::seeds;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 
@@ -47,7 +47,7 @@ fn random_topics(random: &mut StdRng) -> BTreeMap<TopicId, i32> {
 fn random_subscriber(random: &mut StdRng, topics: &BTreeMap<TopicId, i32>) -> Subscriber {
     let some: Vec<TopicId> = topics.keys().copied().collect();
     let count = random.random_range(0..=some.len());
-    let topics = some.choose_multiple(random, count).copied().collect();
+    let topics = some.sample(random, count).copied().collect();
     Subscriber {
         topics,
         target: Partitions::new(),

@@ -160,7 +160,7 @@ impl PartitionBuilder<'_> {
 
     fn update_last_known_eligible(&mut self, former_holders: &[BrokerId]) {
         if self.compares_logs {
-            self.last_known_eligible.extend_from_slice(former_holders);
+            self.last_known_eligible.extend(former_holders);
         }
     }
 

@@ -34,7 +34,7 @@ use corelog_metadata::command::{
 use corelog_metadata::{BrokerDefaults, BrokerRegistration, PartitionImage, SettingsOwner};
 use corelog_protocol::{BrokerId, LeaderEpoch};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::topic_configs::check_internal;
 use super::*;

@@ -120,6 +120,14 @@ impl rt::Instant for Time {
     fn now() -> Self {
         Self(corelog_runtime::now())
     }
+
+    fn checked_add(&self, duration: Duration) -> Option<Self> {
+        Some(*self + duration).filter(|later| *later - *self == duration)
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<Self> {
+        Some(*self - duration).filter(|earlier| *self - *earlier == duration)
+    }
 }
 
 impl Add<Duration> for Time {
@@ -160,7 +168,7 @@ impl Sub for Time {
 
 pub(super) struct RuntimeRng;
 
-impl rand_core::TryRng for RuntimeRng {
+impl rand::TryRng for RuntimeRng {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {

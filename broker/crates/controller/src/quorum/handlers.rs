@@ -10,9 +10,7 @@ use std::rc::Rc;
 use corelog_metadata::BrokerDefaults;
 use corelog_peer::{Call, Reply, Request};
 use corelog_runtime::{now, spawn, timeout};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
-};
+use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest};
 use openraft::rt::Mutex;
 
 use super::calls::{
@@ -21,8 +19,9 @@ use super::calls::{
 };
 use super::engine::Lock;
 use super::liveness::LEASE;
+use super::members;
 use super::node::Node;
-use super::{members, types};
+use super::types::{self, Types};
 use crate::store::{EntryId, EntryKind, State, Vote};
 
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
@@ -132,13 +131,10 @@ impl Node {
             leader_commit: call.committed.map(Into::into),
         };
         let appended = match self.raft.append_entries(request).await {
-            Ok(AppendEntriesResponse::Success) => AppendResult::Flushed,
-            Ok(AppendEntriesResponse::Conflict) => AppendResult::Conflict,
-            Ok(AppendEntriesResponse::HigherVote(vote)) => {
+            Ok(Ok(_)) => AppendResult::Flushed,
+            Ok(Err(AppendError::Conflict { .. })) => AppendResult::Conflict,
+            Ok(Err(AppendError::HigherVote(vote))) => {
                 return Ok(AppendResult::HigherVote(vote.into()));
-            }
-            Ok(AppendEntriesResponse::PartialSuccess(_)) => {
-                unreachable!("only a network layer returns PartialSuccess")
             }
             Err(_) => return Err(RpcError::Stopped),
         };
@@ -165,12 +161,7 @@ impl Node {
                 last: self.last(),
             });
         }
-        let request = VoteRequest {
-            vote: call.vote.into(),
-            last_log_id: call.last.map(Into::into),
-            // Overrides openraft's lease.
-            leadership_transfer: true,
-        };
+        let request = self.vote_request(call.vote, call.last);
         self.inbox.open_votes.update(|it| it + 1);
         let voted = self.raft.vote(request).await;
         self.inbox.open_votes.update(|it| it - 1);
@@ -180,6 +171,15 @@ impl Node {
             is_granted: voted.vote_granted,
             last: voted.last_log_id.map(Into::into),
         })
+    }
+
+    /// A request that overrides openraft's lease, as a transfer from the current leader does.
+    pub(super) fn vote_request(&self, vote: Vote, last: Option<EntryId>) -> VoteRequest<Types> {
+        VoteRequest {
+            vote: vote.into(),
+            last_log_id: last.map(Into::into),
+            leadership_transfer_from: Some(self.log.newest_vote().into()),
+        }
     }
 
     /// Decided without openraft, which would respond only after its writes.

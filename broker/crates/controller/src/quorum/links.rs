@@ -12,7 +12,7 @@ use futures_util::future::{Either, select};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{RaftNetworkFactory, RaftNetworkV2};
@@ -194,7 +194,7 @@ impl Link {
             vote: request.vote.into(),
             last: request.last_log_id.map(Into::into),
             is_pre_vote,
-            is_leader_transfer: request.leadership_transfer,
+            is_leader_transfer: request.leadership_transfer_from.is_some(),
         };
         if !self.restart.may_elect(call.last) {
             return Err(Unreachable::from_string(
@@ -250,8 +250,8 @@ impl RaftNetworkV2<Types> for Link {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
-        _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        option: RPCOption,
+    ) -> Result<openraft::raft::AppendResult<Types>, RPCError<Types>> {
         let call = AppendEntries {
             envelope: self.envelope.clone(),
             vote: request.vote.into(),
@@ -277,27 +277,31 @@ impl RaftNetworkV2<Types> for Link {
             )
             .into());
         }
-        let has_entries = !call.entries.is_empty();
-        let loses_entries = has_entries && self.log.followers().loses_entries(self.envelope.to);
-        let appended = match loses_entries {
-            true => self.append_singly(call).await,
-            false => self.append(call).await,
-        };
-        if has_entries {
+        let newest = call.entries.last().map(|it| it.id);
+        let appended = if newest.is_some() {
+            let loses_entries = self.log.followers().loses_entries(self.envelope.to);
+            let appended = match loses_entries {
+                true => self.append_singly(call).await,
+                false => self.append(call).await,
+            };
             self.record_delivery(request.vote);
-        }
-        let appended = appended?;
+            appended?
+        } else {
+            // openraft sends no further heartbeat until this one has ended.
+            let appended = timeout(self.disk.allow_for(option.hard_ttl()), self.append(call)).await;
+            appended.map_err(|_| Unreachable::from_string("a heartbeat got no response"))??
+        };
         let conflict = after.filter(|_| appended == AppendResult::Conflict);
         if std::mem::replace(&mut self.conflict, conflict) == conflict && conflict.is_some() {
             corelog_runtime::sleep(CONFLICT_BACKOFF).await;
         }
-        match appended {
-            AppendResult::Flushed => Ok(AppendEntriesResponse::Success),
-            AppendResult::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote.into())),
-            AppendResult::Conflict if request.prev_log_id.is_some() => {
-                Ok(AppendEntriesResponse::Conflict)
+        match (appended, request.prev_log_id) {
+            (AppendResult::Flushed, _) => Ok(Ok(newest.or(after).map(Into::into))),
+            (AppendResult::HigherVote(vote), _) => Ok(Err(AppendError::HigherVote(vote.into()))),
+            (AppendResult::Conflict, Some(log_id)) => {
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
             }
-            AppendResult::Conflict => Err(Unreachable::from_string(
+            (AppendResult::Conflict, None) => Err(Unreachable::from_string(
                 "the quorum member reports a log conflict, but the request named no previous \
                  entry",
             )

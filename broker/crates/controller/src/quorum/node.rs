@@ -30,7 +30,7 @@ use crate::canary::{Canary, is_planted};
 use crate::observer;
 use crate::store::{EntryId, Members, MetadataError, MetadataStore, RaftNodeId, Vote};
 
-/// How long openraft waits for the response to a heartbeat.
+/// How long a heartbeat may wait for its response, on fast disks.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
 /// openraft's lease and its timeout for votes, so long that only `liveness` and `links` decide.
 const UNUSED_TIMEOUT: Duration = Duration::from_secs(600);
@@ -69,9 +69,7 @@ impl Node {
     ) -> Result<Self, MetadataError> {
         let (number, cluster_id) = (store.node(), store.cluster_id().to_owned());
         let state = store.state().clone();
-        let newest = store.newest_members();
-        let is_sole_voter = newest.sole_voter() == Some(number);
-        let config = config(is_sole_voter && newest.nodes.len() == 1);
+        let is_sole_voter = store.newest_members().sole_voter() == Some(number);
         let restart = Rc::new(RestartGuard::new(match is_sole_voter {
             true => Duration::ZERO,
             false => restart_timeout,
@@ -90,19 +88,15 @@ impl Node {
             log: log.clone(),
             disk: Rc::clone(&disk),
         };
-        let stopped = |fatal: openraft::errors::Fatal<Types>| MetadataError::Stopped {
-            cause: fatal.to_string(),
-        };
         let raft = Raft::new(
             number,
-            Arc::new(config),
+            Arc::new(config()),
             links.clone(),
             log.clone(),
             machine.clone(),
         );
         let raft = Box::pin(raft).await.map_err(stopped)?;
         if is_sole_voter {
-            // A no-op if this node already leads.
             raft.trigger().elect(false).await.map_err(stopped)?;
         }
         Ok(Self {
@@ -170,8 +164,7 @@ impl Node {
     /// election.
     pub(super) fn leading_vote(&self) -> Option<Vote> {
         let vote = self.log.newest_vote();
-        let is_in_force =
-            self.log.has_voted_since_start() || self.report().state == ServerState::Leader;
+        let is_in_force = self.log.has_voted_since_start();
         (vote.is_committed && vote.node == self.number && is_in_force).then_some(vote)
     }
 
@@ -277,11 +270,16 @@ impl Node {
     }
 }
 
+fn stopped(cause: impl ToString) -> MetadataError {
+    let cause = cause.to_string();
+    MetadataError::Stopped { cause }
+}
+
 fn is_recent(at: Instant) -> bool {
     at.elapsed() < LEASE
 }
 
-fn config(is_sole_member: bool) -> Config {
+fn config() -> Config {
     let millis = |duration: Duration| duration.as_millis() as u64;
     let config = Config {
         heartbeat_interval: millis(HEARTBEAT_TIMEOUT),
@@ -289,13 +287,13 @@ fn config(is_sole_member: bool) -> Config {
         election_timeout_max: millis(UNUSED_TIMEOUT),
         enable_pre_vote: Some(true),
         quorum_loss_probe_interval: None,
-        // Resuming the old term saves an fsync. With other members it is unsafe: if the disk lost
-        // its last entry, a different one would be sent under the same id.
-        enable_leader_restore: Some(is_sole_member),
+        // A restarted leader must not campaign before `restart` allows it.
+        enable_leader_restore: Some(false),
         // Resend acknowledged entries to a member whose disk was rolled back.
         allow_log_reversion: Some(true),
         // `maintenance` runs the timers, purges entries and transfers leadership.
         enable_tick: false,
+        enable_elect: false,
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         removed_leader_step_down: StepDownPolicy::Never,

@@ -25,7 +25,6 @@ use corelog_peer::{Endpoint, Peers};
 use corelog_protocol::BrokerId;
 use corelog_runtime::Instant;
 use futures_util::future::{Either, join_all, select};
-use openraft::raft::VoteRequest;
 
 use super::calls::{Envelope, RequestVote, RpcError, VoteResult};
 use super::liveness::{HEARTBEAT, LEASE};
@@ -235,11 +234,7 @@ impl Node {
         if self.log.vote().term >= term {
             return true;
         }
-        let request = VoteRequest {
-            vote: Vote::for_nobody(term).into(),
-            last_log_id: self.last().max(furthest).map(Into::into),
-            leadership_transfer: true,
-        };
+        let request = self.vote_request(Vote::for_nobody(term), self.last().max(furthest));
         let voted = self.raft.vote(request).await;
         voted.is_ok_and(|it| Vote::from(it.vote).term >= term)
     }

@@ -30,8 +30,9 @@ pub(super) type Raft = openraft::Raft<Types, Machine>;
 pub(super) type RaftId = openraft::LogId<Leader>;
 pub(super) type RaftVote = openraft::Vote<Candidate>;
 pub(super) type RaftEntry = openraft::Entry<Leader, Payload>;
-pub(super) type RaftMembers = StoredMembership<Leader, RaftNodeId, BrokerId>;
-pub(super) type RaftSnapshot = openraft::Snapshot<Leader, RaftNodeId, BrokerId, Rc<State>>;
+pub(super) type RaftMembers = StoredMembership<Leader, RaftMembership>;
+type RaftMembership = Membership<RaftNodeId, BrokerId>;
+pub(super) type RaftSnapshot = openraft::Snapshot<Leader, RaftMembership, Rc<State>>;
 
 /// Candidates of the same term are unordered, so a node votes once per term and a term has one
 /// leader, as in the Raft paper. openraft's default allows several successive leaders in a term.
@@ -107,8 +108,7 @@ pub(super) struct Payload(pub(super) EntryKind);
 
 impl RaftPayload for Payload {
     type D = Self;
-    type NodeId = RaftNodeId;
-    type Node = BrokerId;
+    type Membership = RaftMembership;
 
     fn blank() -> Self {
         Self(EntryKind::Blank)
@@ -118,7 +118,7 @@ impl RaftPayload for Payload {
         records
     }
 
-    fn with_membership(self, membership: Membership<RaftNodeId, BrokerId>) -> Self {
+    fn with_membership(self, membership: RaftMembership) -> Self {
         let own = self.get_membership();
         assert_eq!(
             own,
@@ -128,7 +128,7 @@ impl RaftPayload for Payload {
         self
     }
 
-    fn get_membership(&self) -> Option<Membership<RaftNodeId, BrokerId>> {
+    fn get_membership(&self) -> Option<RaftMembership> {
         match &self.0 {
             EntryKind::Members(members) => Some(membership(members)),
             EntryKind::Records { .. } | EntryKind::Blank => None,
@@ -146,7 +146,7 @@ impl fmt::Display for Payload {
     }
 }
 
-pub(super) fn membership(members: &Members) -> Membership<RaftNodeId, BrokerId> {
+pub(super) fn membership(members: &Members) -> RaftMembership {
     if members.nodes.is_empty() {
         return Membership::default();
     }

@@ -19,7 +19,7 @@ use corelog_runtime::sim::{Fault, Operation};
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{BLOCK, SimulatedDisk, Simulator};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 

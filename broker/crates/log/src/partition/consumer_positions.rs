@@ -33,7 +33,7 @@ impl ConsumerPositions {
 
 /// Sorted by offset. A partition's first consumer needs no allocation.
 #[derive(Default)]
-pub(super) struct Positions(SmallVec<[Position; 1]>);
+pub(super) struct Positions(SmallVec<Position, 1>);
 
 struct Position {
     offset: Offset,
@@ -83,7 +83,7 @@ impl Positions {
     /// The position of the consumer that is furthest behind.
     pub(super) fn lowest(&mut self, now: Instant) -> Option<Offset> {
         self.0
-            .retain(|it| now - *it.idle_since.get_or_insert(now) < EXPIRY);
+            .retain_mut(|it| now - *it.idle_since.get_or_insert(now) < EXPIRY);
         self.0.first().map(|it| it.offset)
     }
 

@@ -17,7 +17,7 @@ use corelog_runtime::testing::seeds;
 use corelog_runtime::{SimulatedDisk, Simulator, Storage, sleep, timeout};
 use futures_util::future::join;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::model::{Fault, Model};
 use super::rig::{Rig, known, pools, recover_on, try_open_recovered};

@@ -12,7 +12,7 @@ use corelog_protocol::{Durability, Offset};
 use corelog_runtime::{SimulatedDisk, Storage, is_full, sleep, spawn};
 use futures_util::future::select_all;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::model::{Fault, Model};
 use super::rig::{EPOCH, Rig, keyed_batch, pools, small_options, start_if_recovered, synced};

@@ -9,7 +9,7 @@ use corelog_protocol::Durability;
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{Simulator, now, sleep, spawn};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::testing::model::Model;
 use crate::testing::rig::{EPOCH, batch, small_options, start, storage, synced};

@@ -10,7 +10,7 @@ use corelog_runtime::testing::seeds;
 use corelog_runtime::{Simulator, spawn};
 use corelog_types::TopicPartition;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::testing::model::Model;
 use crate::testing::rig::{EPOCH, batch, small_options, start, storage, synced};

@@ -15,7 +15,7 @@ use corelog_runtime::sim::{Fault as DiskFault, Operation, SimulatedDisk};
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{BLOCK, Simulator, Task, sleep, spawn};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::canary::{Canary, is_planted};
 use crate::testing::model::{Fault, Model};

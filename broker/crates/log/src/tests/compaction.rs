@@ -16,7 +16,7 @@ use corelog_runtime::testing::seeds;
 use corelog_runtime::{Simulator, Storage, sleep, spawn};
 use futures_util::future::select;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::canary::Canary;
 use crate::testing::rig::{EPOCH, Rig, small_options, start_any, storage, synced};
@@ -253,9 +253,10 @@ async fn work(rig: &Rig, models: &[Rc<RefCell<Model>>], plan: &Plan, seed: u64) 
     let fault: Rc<RefCell<Option<Fault>>> = Rc::default();
     for (&index, log) in &rig.logs {
         let (log, model, keys) = (log.clone(), models[index].clone(), plan.keys);
-        let mut random = StdRng::seed_from_u64(seed ^ index as u64);
+        let seeded = || StdRng::seed_from_u64(seed ^ index as u64);
+        let mut random = seeded();
         spawn({
-            let (log, model, mut random) = (log.clone(), model.clone(), random.clone());
+            let (log, model, mut random) = (log.clone(), model.clone(), seeded());
             async move {
                 loop {
                     append_one(&log, &model, keys, &mut random).await;

@@ -17,7 +17,7 @@ use corelog_runtime::sim::SimulatedDisk;
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{BLOCK, Simulator, Storage};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::ShardFile;
 use crate::canary::Canary;

@@ -9,7 +9,7 @@ use corelog_runtime::sim::{Fault, Operation};
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{BLOCK, Simulator, now, sleep, sleep_until, timeout};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::shared_disk::{Broker, Journals, append, configs, holds_records, options};
 use crate::inspect::{GROUP_HEADER_BYTES, JournalGroup};

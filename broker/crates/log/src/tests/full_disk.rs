@@ -11,7 +11,7 @@ use corelog_runtime::sim::Operation;
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{BufferPool, Simulator, Storage, now, sleep};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::canary::Canary;
 use crate::testing::model::{Fault, Model};

@@ -12,7 +12,7 @@ use corelog_runtime::testing::seeds;
 use corelog_runtime::{BufferPool, SimulatedDisk, Simulator, sleep, spawn};
 use futures_util::FutureExt;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::shared_disk::{CLOUD_VOLUME, NVME_DRIVE, SPINNING_DISK};
 use crate::canary::Canary;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use corelog_runtime::sim::{Fault, Operation};
 use corelog_runtime::{SimulatedDisk, Simulator, Storage};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::testing::model::Model;
 use crate::testing::rig::{EPOCH, Rig, batch, partition, small_options, start, storage, synced};

@@ -12,7 +12,7 @@ use corelog_runtime::testing::seeds;
 use corelog_runtime::{Simulator, now, sleep, sleep_until, spawn};
 use futures_util::future::select;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::shared_disk::{Broker, append, configs, options};
 use crate::testing::rig::{batch, storage, synced};

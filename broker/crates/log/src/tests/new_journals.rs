@@ -10,7 +10,7 @@ use corelog_runtime::sim::Operation;
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{SimulatedDisk, Simulator, sleep, spawn};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::shared_disk::{append, configs, holds_records, options};
 use crate::testing::model::Model;

@@ -9,7 +9,7 @@ use corelog_runtime::sim::SimulatedDisk;
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{BLOCK, Simulator};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::closing_on_full_disks::Load;
 use crate::canary::Canary;

@@ -19,7 +19,7 @@ use corelog_runtime::testing::seeds;
 use corelog_runtime::{Simulator, Storage, sleep};
 use futures_util::future::join_all;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::canary::Canary;
 use crate::testing::rig::{EPOCH, Rig, partition, small_options, start, storage};

@@ -13,7 +13,7 @@ use corelog_runtime::testing::seeds;
 use corelog_runtime::{BufferPool, Simulator, Storage, sleep, spawn};
 use corelog_types::TopicPartition;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::directories::DeletedTopics;
 use crate::testing::model::{Fault, Model};

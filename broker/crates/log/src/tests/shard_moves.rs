@@ -14,7 +14,7 @@ use corelog_protocol::ShardId;
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{BufferPool, Simulator, Storage, sleep, spawn};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::canary::Canary;
 use crate::testing::model::Model;

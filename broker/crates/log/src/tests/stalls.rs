@@ -8,7 +8,7 @@ use corelog_runtime::testing::seeds;
 use corelog_runtime::{Simulator, sleep};
 use futures_util::future::join;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::shared_disk::{Broker, NVME_DRIVE, configs, options};
 use crate::DiskOptions;

@@ -12,7 +12,7 @@ use corelog_runtime::sim::{Fault, Operation, SimulatedDisk};
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{BufferPool, Simulator};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::known_topics;

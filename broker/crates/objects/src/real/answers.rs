@@ -118,7 +118,7 @@ enum Outcome {
 }
 
 /// The answer with only its failures. The library panics on the failure of a key that it has not
-/// sent, and takes a deleted key that contains `InternalError` or `SlowDown` for a failure.
+/// sent, and does not repeat the request for a key that was throttled.
 pub(super) fn s3_delete(request: &str, answer: &str) -> Result<String, WrongAnswer> {
     let unexpected = || WrongAnswer::Unexpected("the result of a delete");
     let result: DeleteResult = match root(answer) {
@@ -136,6 +136,9 @@ pub(super) fn s3_delete(request: &str, answer: &str) -> Result<String, WrongAnsw
         };
         if !asked.contains(&key) {
             return Err(WrongAnswer::OtherKey);
+        }
+        if matches!(&*code, "SlowDown" | "InternalError") {
+            return Err(WrongAnswer::Failed);
         }
         let [key, code, message] = [key, code, message].map(escape);
         failures += &format!(

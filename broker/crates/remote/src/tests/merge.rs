@@ -4,7 +4,7 @@ use std::time::Duration;
 use corelog_protocol::{LeaderEpoch, Timestamp};
 use corelog_runtime::testing::seeds;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{object, offsets};
 use crate::{MergeRules, ObjectList, RemoteObject};

@@ -9,7 +9,7 @@ use std::ops::Range;
 use corelog_protocol::{LeaderEpoch, Offset};
 use corelog_runtime::testing::seeds;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{object, offsets};
 use crate::canary::Canary;

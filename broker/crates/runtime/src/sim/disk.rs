@@ -45,7 +45,7 @@ use std::time::Duration;
 
 use corelog_collections::InsertAll;
 use rand::rngs::StdRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 
 use super::super::backend::{self, Backend};
 use super::super::buffer::BLOCK;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use rand::RngCore;
+use rand::Rng;
 use rand::rngs::StdRng;
 
 const PAGE: usize = 4096;

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Component, Path, PathBuf};
 
 use corelog_collections::DynSort;
-use rand::RngCore;
+use rand::Rng;
 use rand::rngs::StdRng;
 
 const ROOT: u64 = 0;

@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use futures_util::FutureExt;
 use futures_util::future::join;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::canary::Canary;
 use super::session::{MAX_INCOMPLETE_BYTES, Outgoing};

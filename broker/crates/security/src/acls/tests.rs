@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use corelog_runtime::testing::seeds;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, IteratorRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::Operation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};

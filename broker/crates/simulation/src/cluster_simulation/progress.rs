@@ -107,7 +107,7 @@ pub(super) async fn check_under_permanent_fault(cluster: &Rc<Cluster>) {
 /// A shard takes 15 s to create 10,000 logs on a simulated disk, and replicates none of them meanwhile.
 /// Fewer logs may still be in creation when the fault begins.
 async fn until_created(cluster: &Cluster, partitions: &[PartitionId]) {
-    for thousand in partitions.chunks_exact(1_000) {
+    for thousand in partitions.as_chunks::<1_000>().0 {
         let created = async {
             for &id in thousand {
                 let path = PathBuf::from(format!("data/{TOPIC}-{}/partition.metadata", id.1));

@@ -1,6 +1,6 @@
 //! How the input arrives, and what happens to the application meanwhile.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! A topology and its input, from a seed.
 
 use rand::rngs::StdRng;
-use rand::{Rng, RngCore};
+use rand::{Rng, RngExt};
 
 /// Enough for each partition to get one, with either partitioner.
 const KEYS: u64 = 12;
@@ -119,7 +119,7 @@ pub(super) fn pair(left: Option<u64>, right: Option<u64>) -> u64 {
     }
 }
 
-fn pick<T: Copy>(rng: &mut impl Rng, choices: &[T]) -> T {
+fn pick<T: Copy>(rng: &mut impl RngExt, choices: &[T]) -> T {
     choices[rng.random_range(0..choices.len())]
 }
 
@@ -193,7 +193,8 @@ impl Plan {
             let deletes = matches!(topic, Topic::Table(it) if self.tables[it] != Table::Aggregated);
             let records = (0..rng.random_range(5..30)).map(|_| {
                 time += rng.random_range(1..5);
-                let value = Some(rng.next_u64() | 1).filter(|_| !deletes || rng.random_bool(0.8));
+                let value = rng.next_u64() | 1;
+                let value = (!deletes || rng.random_bool(0.8)).then_some(value);
                 (key(rng.next_u64()), value, time)
             });
             Burst {

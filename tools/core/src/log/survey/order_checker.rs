@@ -367,7 +367,7 @@ impl PrefixMaxima {
             if (offered.0, offered.1) > (self.0[at].0, self.0[at].1) {
                 self.0[at] = offered;
             }
-            at += at & at.wrapping_neg();
+            at += at.isolate_lowest_one();
         }
     }
 
@@ -379,7 +379,7 @@ impl PrefixMaxima {
             if (self.0[at].0, self.0[at].1) > (best.0, best.1) {
                 best = self.0[at];
             }
-            at -= at & at.wrapping_neg();
+            at -= at.isolate_lowest_one();
         }
         (best.0, best.2)
     }

@@ -9,7 +9,7 @@ use corelog_metadata::{ShutdownKind, decode_record, encode_record};
 use corelog_runtime::testing::seeds;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::brokers::started;
 use super::fixture::{Fixture, id, log};

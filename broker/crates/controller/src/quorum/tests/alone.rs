@@ -17,7 +17,7 @@ async fn alone(world: &World) -> (Cluster, u64) {
 }
 
 #[test]
-fn it_leads_without_a_write_and_a_proposal_costs_one_fsync() {
+fn a_proposal_costs_one_fsync_and_a_restart_one_election() {
     World::run(1, async |world| {
         let (cluster, term) = alone(&world).await;
         let disk = cluster.machine(1).disk();
@@ -31,8 +31,9 @@ fn it_leads_without_a_write_and_a_proposal_costs_one_fsync() {
 
         cluster.machine(1).cut_power();
         cluster.start(1);
-        assert_eq!(cluster.leader().await, (1, term));
-        assert_eq!(disk.counters().writes, after.writes);
+        assert_eq!(cluster.leader().await, (1, term + 1));
+        // The vote, its commit, and the new leader's blank entry.
+        assert_eq!(disk.counters().writes, after.writes + 3);
         cluster.create(1, 3).await.unwrap().unwrap();
         cluster.check_topics();
     });

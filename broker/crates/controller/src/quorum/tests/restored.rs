@@ -6,6 +6,7 @@ use corelog_runtime::sim::World;
 use corelog_runtime::sleep;
 use corelog_runtime::testing::seeds;
 
+use super::super::liveness::LEASE;
 use super::cluster::{Cluster, RESTART_TIMEOUT};
 use crate::canary::Canary;
 
@@ -207,20 +208,22 @@ fn a_voter_that_has_forgotten_an_election_does_not_follow_the_deposed_leader() {
 
 #[test]
 fn all_voters_elect_at_once_after_a_start_and_two_of_three_after_the_timeout() {
-    World::run(2, async |world| {
-        let cluster = Cluster::formed(&world, 3).await;
-        for (running, least) in [(3, Duration::ZERO), (2, RESTART_TIMEOUT)] {
-            cluster
-                .brokers()
-                .for_each(|it| cluster.machine(it).cut_power());
-            let started = world.age();
-            (1..=running).for_each(|broker| cluster.start(broker));
-            cluster.leader().await;
-            let took = world.age() - started;
-            assert!(
-                (least..least + A_WHILE).contains(&took),
-                "{running}: {took:?}"
-            );
-        }
-    });
+    // A request to the absent voter takes a lease. One precedes the timeout, and one may outlast it.
+    let with_absent_voter = RESTART_TIMEOUT..RESTART_TIMEOUT + 2 * LEASE + A_WHILE / 2;
+    let cases = [(3, Duration::ZERO..A_WHILE), (2, with_absent_voter)];
+    for seed in seeds(5) {
+        World::run(seed, async |world| {
+            let cluster = Cluster::formed(&world, 3).await;
+            for (running, expected) in &cases {
+                cluster
+                    .brokers()
+                    .for_each(|it| cluster.machine(it).cut_power());
+                let started = world.age();
+                (1..=*running).for_each(|broker| cluster.start(broker));
+                cluster.leader().await;
+                let took = world.age() - started;
+                assert!(expected.contains(&took), "{running}: {took:?}");
+            }
+        });
+    }
 }

@@ -142,7 +142,7 @@ fn a_cluster_of_one_loses_nothing_that_was_acknowledged_or_seen() {
                 let mut store = open(&disk, ByteSize::kib(16)).await;
                 see(&store.image());
                 see(&*register(&mut store).await);
-                for next in topic_count(&store.image()).. {
+                for next in topic_count(&store.image())..u32::MAX {
                     // Sometimes more than one block.
                     let count = if next.is_multiple_of(8) { many } else { 1 };
                     see(&append(&mut store, &[created(next, count)]).await.unwrap());
@@ -169,7 +169,7 @@ fn what_a_start_found_survives_the_next_power_cut() {
         let disk = simulator.disk();
         simulator.run_steps(choices.random_range(1..200), async {
             let mut store = open(&disk, ByteSize::kib(8)).await;
-            for number in 0.. {
+            for number in 0..u32::MAX {
                 append(&mut store, &[created(number, 1)]).await.unwrap();
             }
         });

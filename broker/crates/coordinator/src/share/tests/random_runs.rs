@@ -9,7 +9,7 @@ use corelog_protocol::Offset;
 use corelog_runtime::testing::seeds_for_steps;
 use corelog_runtime::{Instant, now};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::model::{Entry, Model};
 use super::{LIMITS, offsets, stored};

@@ -4,7 +4,7 @@ use corelog_protocol::ErrorCode;
 use corelog_protocol::TransactionOutcome::{self, Abort, Commit};
 use corelog_runtime::Instant;
 use corelog_types::{ProducerIdAndEpoch, TopicPartition, TransactionVersion, TransactionalId};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::fixture::{A0, A1, B0, CommandResult};

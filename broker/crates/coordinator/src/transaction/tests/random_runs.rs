@@ -18,7 +18,7 @@ use corelog_types::{
     Marker, ProducerIdAndEpoch, TopicPartition, TransactionVersion, TransactionalId,
 };
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::fixture::{CommandResult, Fixture, Ticket};
 use super::producer::{NextRequest, Producer, TIMEOUT_MS};

@@ -22,7 +22,7 @@ use corelog_runtime::sim::NetworkFaults;
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{Simulator, Storage, now, sleep, spawn};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::client::{Client, batch, position, records};
 use super::fixture::{Broker, PARTITIONS};

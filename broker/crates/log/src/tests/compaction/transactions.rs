@@ -279,8 +279,8 @@ async fn check_log(log: &PartitionLog, history: &RefCell<History>) -> Result<Pre
 
 /// Appends, acknowledges, reads and compacts until the machine stops.
 async fn run_load(rig: &Rig, history: &Rc<RefCell<History>>, keys: u32, seed: u64) -> Fault {
-    let mut random = StdRng::seed_from_u64(seed);
-    let (log, noted, mut writes) = (rig.logs[&0].clone(), history.clone(), random.clone());
+    let [mut random, mut writes] = [seed; 2].map(StdRng::seed_from_u64);
+    let (log, noted) = (rig.logs[&0].clone(), history.clone());
     let writer = async move {
         loop {
             Writer(&log, &noted).anything(keys, &mut writes).await;

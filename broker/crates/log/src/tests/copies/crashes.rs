@@ -7,7 +7,7 @@
 
 use corelog_runtime::testing::seeds;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::model::{Model, State, Step, WIDE_GAP};
 use super::*;

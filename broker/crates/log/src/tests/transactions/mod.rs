@@ -23,7 +23,7 @@ use futures_util::future::select_all;
 use history::{ABORT, COMMIT, History, Kind, Sent, check_reads, read_committed};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::canary::Canary;
 use crate::testing::rig::{EPOCH, Rig, small_options, start, storage};

@@ -4,7 +4,7 @@ use corelog_protocol::record::split_batches;
 use corelog_runtime::Simulator;
 use corelog_runtime::testing::seeds;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::import::fixture::{

@@ -11,7 +11,7 @@ use corelog_runtime::Simulator;
 use corelog_runtime::testing::seeds;
 use corelog_security::{AclFilter, ScramCredential, ScramMechanism, UserChange};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::import::Import;

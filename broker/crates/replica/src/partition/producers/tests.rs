@@ -13,7 +13,7 @@ use corelog_protocol::{
 };
 use corelog_runtime::testing::seeds_for_steps;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{Duplicates, check_sequences};
 use crate::partition::canary::Canary;

@@ -6,7 +6,7 @@ use std::io;
 use std::path::Path;
 
 use corelog_collections::InsertAll;
-use rand::RngCore;
+use rand::Rng;
 
 use super::super::image::Change;
 use super::super::namespace::Entry;

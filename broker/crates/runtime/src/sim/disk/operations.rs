@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use futures_util::future::LocalBoxFuture;
-use rand::RngCore;
+use rand::Rng;
 
 use super::super::super::fs::{Device, DirEntry, FileTimes, FreeSpace, OpenMode};
 use super::super::super::wall_clock::system_millis;

@@ -23,7 +23,7 @@ use corelog_runtime::{BufferPool, Progress, Simulator, Storage, now, sleep};
 use corelog_types::{ApiError, GroupId};
 use futures_util::future::join_all;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::testing::one_topic::{BROKER, INCARNATION, OneTopic};
 use crate::testing::parts::{log_options, only_shard};

@@ -40,7 +40,7 @@ use corelog_types::{
 };
 use futures_util::future::join_all;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::coordination::coordinator_log::{Entry, append_of, replay};
 use crate::testing::one_topic::{BROKER, INCARNATION, OneTopic};
@@ -316,9 +316,8 @@ fn run_through_power_cuts(seed: u64) {
     for restarts in 0..4 {
         let work = async |broker: &Broker, id: &str| {
             let mut producer = broker.init(id).await.unwrap();
-            for number in 0.. {
+            for (number, outcome) in [Commit, Commit, Abort].into_iter().cycle().enumerate() {
                 let key = format!("{id}-{restarts}-{number}");
-                let outcome = [Commit, Commit, Abort][number % 3];
                 broker.write(id, producer, &key).await;
                 producer = broker.end(id, producer, outcome).await.unwrap();
                 acknowledged.borrow_mut().insert(key, outcome);

@@ -86,8 +86,7 @@ impl ShardState {
         if let Some(start) = call.suspect_start.filter(|it| *it > log.log_start_offset()) {
             let accounts = partition.accounts_for_start(start).await;
             needed.extend((!accounts).then_some(Offset::ZERO..start));
-            accounts_for_start =
-                Some(accounts).filter(|_| !accounts || start <= log.log_end_offset());
+            accounts_for_start = (!accounts || start <= log.log_end_offset()).then_some(accounts);
         }
         let lost = first_ranges(&log.completeness.lost);
         if call.leader_epoch.is_some() {

@@ -15,7 +15,7 @@ pub(crate) const GROUPS: [&str; 2] = ["readers", "archivists"];
 
 pub(super) async fn run(mut client: Client) {
     let (topic, _) = client.any_partition(LASTING).await;
-    for offset in 0.. {
+    for offset in 0..i64::MAX {
         let group = pick(&GROUPS);
         commit(&mut client, Target::Group(group), group, topic, offset).await;
         pause(20..250).await;

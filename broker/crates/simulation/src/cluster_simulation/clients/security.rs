@@ -124,7 +124,7 @@ impl Acknowledged {
 }
 
 async fn administrator(cluster: Rc<Cluster>, acknowledged: Rc<Acknowledged>) {
-    for step in 1_u32.. {
+    for step in 1..u32::MAX {
         if step % 4 == 1 {
             replace_user(&cluster, step, &acknowledged).await;
         }

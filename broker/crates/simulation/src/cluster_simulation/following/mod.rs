@@ -213,7 +213,7 @@ impl Story {
     /// Produces without retries, at a random `acks`, often to a replica that does not lead. Most keys
     /// are used for a while and then retired, so that their tombstones can be dropped.
     async fn produce_plainly(self: Rc<Self>, mut client: Client) {
-        for number in 0.. {
+        for number in 0..u64::MAX {
             let record = |_| {
                 let key = pick(&[0, number / 2, number / 2]) + draw(0..KEYS as u64);
                 let is_tombstone = self.is_compacted && once_in(3);

@@ -9,7 +9,7 @@ use corelog_runtime::Instant;
 use corelog_types::{GroupId, MemberId};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use regex::Regex;
 
 use super::client::{Client, Subscription};
@@ -259,10 +259,7 @@ impl Simulation {
 
     fn random_subscription(&mut self) -> Subscription {
         let count = self.random.random_range(0..3);
-        let some: Vec<&str> = TOPICS
-            .choose_multiple(&mut self.random, count)
-            .copied()
-            .collect();
+        let some: Vec<&str> = TOPICS.sample(&mut self.random, count).copied().collect();
         let by_pattern = some.is_empty() || self.random.random_bool(0.2);
         let pattern = match by_pattern {
             true => PATTERNS.choose(&mut self.random).unwrap(),

@@ -8,7 +8,7 @@ use corelog_protocol::ErrorCode;
 use corelog_runtime::testing::seeds;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::classic_client::{ClassicClient, Owned};
 use super::fixture::{Fixture, commit, go_on, join};

@@ -5,7 +5,7 @@ use corelog_protocol::TransactionOutcome;
 use corelog_protocol::kafka::GroupRecord;
 use corelog_runtime::testing::seeds_for_steps;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::fixture::{Entry, Fixture, commit, partition};
 use super::pending::{Seen, producer};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use corelog_runtime::testing::seeds_for_steps;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::fixture::{Fixture, commit, go_on, join, load, member, partition};
 use crate::group::consumer::HeartbeatEpoch;

@@ -211,7 +211,7 @@ fn a_silent_member_expires_despite_continuous_commits() {
             .map(|number| {
                 let router = router.clone();
                 spawn(async move {
-                    for offset in 0.. {
+                    for offset in 0..i64::MAX {
                         commit(&router, number, offset).await.unwrap();
                     }
                 })

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use corelog_types::GroupId;
-use rand::Rng;
+use rand::RngExt;
 
 use super::invariants::Fault;
 use super::process::{ClientState, Process, Response};

@@ -7,7 +7,7 @@ use corelog_client::TopicPartition;
 use corelog_client::assignors::{PartitionCounts, Subscriber};
 use corelog_protocol::ErrorCode;
 use corelog_types::MemberId;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::subscription::{assignor, decode, decode_partitions, encode, encode_partitions};

@@ -8,7 +8,7 @@ use corelog_client::assignors::PartitionCounts;
 use corelog_runtime::{Instant, now};
 use corelog_types::GroupId;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use uuid::Uuid;
 
 use super::invariants::Fault;
