@@ -136,7 +136,7 @@ scenarios! {
     quorum::the_controller_alone, combined_nodes:
         corelog_controller::OneVoterConfirms => "a deposed leader responds";
     quorum::votes_survive_power_loss, combined_nodes:
-        corelog_controller::EntryNotFlushed => "two images",
+        corelog_controller::EntryNotFlushed => "is lost",
         corelog_controller::ImageBeforeFlush => "ahead of its disk";
     quorum::members_change_while_links_break, dedicated_controllers:
         corelog_controller::VoterBeforeCatchUp => "the next leader";
