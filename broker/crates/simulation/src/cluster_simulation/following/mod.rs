@@ -345,8 +345,12 @@ impl Story {
 
     /// Replicas compact independently, so only a new copy has the same gaps as the leader.
     async fn check_new_copy(&self) {
+        // A leader that is still stopping looks healthy, but its follower's disk would be spared.
+        let cluster = &self.cluster;
+        let all_serve = || cluster.nodes().all(|it| cluster.serves(it));
+        within(cluster, "the end of all stops", poll(10..50, &all_serve)).await;
         self.until_healthy().await;
-        let (cluster, leader) = (&self.cluster, self.leader().unwrap());
+        let leader = self.leader().unwrap();
         let hosts = cluster.state(self.id).unwrap().replicas;
         let is_follower = |it: &Node| *it != leader && hosts.contains(&id_of(*it));
         // An operator may have removed it.
