@@ -41,6 +41,8 @@ pub(super) struct Cluster {
     pub(super) overrides: Cell<Option<Overrides>>,
     /// Enables [`Self::should_inject_fault`].
     pub(super) has_client_faults: Cell<bool>,
+    /// Whether the relays have stopped flipping bits.
+    pub(super) are_relays_healed: Rc<Cell<bool>>,
     pub(super) shard_moves: ShardMoves,
     /// Set before the first start, where topics are [tiered](super::tiered).
     pub(super) store: OnceCell<StoreSetup>,
@@ -106,6 +108,7 @@ impl Cluster {
             load: Cell::new(None),
             overrides: Cell::new(None),
             has_client_faults: Cell::new(false),
+            are_relays_healed: Rc::default(),
             shard_moves: ShardMoves::default(),
             world,
             plan,
@@ -248,7 +251,10 @@ impl Cluster {
             },
         };
         if self.plan.has_relays {
-            server.machine.spawn(relay::run(server.machine.address()));
+            let is_healed = Rc::clone(&self.are_relays_healed);
+            server
+                .machine
+                .spawn(relay::run(server.machine.address(), is_healed));
         }
         let cluster = Rc::clone(self);
         let process = async move { process.run(|| cluster.has_started(node), &stop).await };

@@ -49,6 +49,7 @@ fn network_faults() -> NetworkFaults {
 pub(super) fn heal(cluster: &Rc<Cluster>) {
     cluster.note("everything heals");
     cluster.shard_moves.end();
+    cluster.are_relays_healed.set(true);
     cluster.world.set_weather(NetworkFaults::FAIR);
     cluster.world.heal_all();
     for (node, server) in cluster.servers.iter().enumerate() {
