@@ -262,9 +262,7 @@ impl RaftNetworkV2<Types> for Link {
             is_relayed: false,
         };
         let after = call.after;
-        // When a member's log is rolled back, openraft sends it a snapshot but leaves the old
-        // replication stream running. Once that stream's entries are purged, it sends empty
-        // requests until one fails.
+        // A replication stream whose entries are purged would send empty requests until one fails.
         if call.entries.is_empty() && self.log.take_missed_read(after) {
             return Err(Unreachable::from_string(
                 "the entries that the quorum member needs next were purged from the metadata log",

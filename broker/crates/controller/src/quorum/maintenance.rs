@@ -1,7 +1,7 @@
 //! The quorum's background tasks. `watch` drives heartbeats, elections, disk measurements and log
 //! purging, and never blocks on the quorum. `reconcile_members` changes the membership.
 //!
-//! Invariant: while this node is the only member, neither task sets a timer.
+//! Invariant: while this node leads as the only member, neither task sets a timer.
 
 use std::rc::Rc;
 use std::time::Duration;

@@ -96,8 +96,7 @@ pub(crate) struct Quorum {
 }
 
 impl Quorum {
-    /// A sole voter is the leader when this returns. If it is also the only member, that takes no
-    /// write.
+    /// A sole voter is the leader when this returns.
     pub(crate) async fn start(
         store: MetadataStore,
         peers: Rc<Peers>,

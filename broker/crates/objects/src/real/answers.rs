@@ -80,7 +80,7 @@ pub(super) fn listing(answer: &str) -> Result<String, WrongAnswer> {
     Ok(retain(&answer, prefix, is_prefix))
 }
 
-/// The library recognises only two codes of failure in the body, and not a copy that was cut off.
+/// The library would take a copy whose response was cut off for a success.
 pub(super) fn copy(answer: &str) -> Result<(), WrongAnswer> {
     let is_done =
         root(answer) == Some("CopyObjectResult") && answer.contains("</CopyObjectResult>");

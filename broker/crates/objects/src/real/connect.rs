@@ -129,7 +129,9 @@ fn build(
             secrets,
         )?,
         Scheme::Google => {
-            let store = configured!(GoogleCloudStorageBuilder, with_bucket_name).build()?;
+            // `answers` has no check for the response to a batch.
+            let builder = configured!(GoogleCloudStorageBuilder, with_bucket_name);
+            let store = builder.with_disable_bulk_delete(true).build()?;
             cloud(config, store, Some(Signer::Google), secrets)
         }
         Scheme::Azure => {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 
-use super::{put, s3_config, wire};
+use super::{cloud_config, put, s3_config, wire};
 use crate::{ErrorKind, ObjectStore};
 
 const KEY_ID: &str = "the-key-id";
@@ -244,6 +244,18 @@ async fn a_bulk_delete_and_a_conditional_put_are_repeated_after_a_reset() {
     let store = ObjectStore::new(s3_config("s3://bucket", &endpoint, KEY_ID, "the-secret"));
     store.delete(&["a".to_owned()]).await.unwrap();
     store.put_if("a", "1".into(), None).await.unwrap();
+}
+
+#[tokio::test]
+async fn google_gets_one_delete_for_each_key() {
+    let (endpoint, mut heads) = wire::serve(vec![wire::answer(204, "")]).await;
+    let config = cloud_config("gs://bucket", &endpoint, &[("bearer_token", "a-token")]);
+    ObjectStore::new(config)
+        .delete(&["a".to_owned()])
+        .await
+        .unwrap();
+    let head = heads.recv().await.unwrap();
+    assert!(head.starts_with("DELETE /bucket/a "), "{head}");
 }
 
 const DENIED: &str = "<Error><Code>AccessDenied</Code></Error>";

@@ -69,13 +69,8 @@ pub(super) struct Labeled<I>(pub(super) I);
 impl<I: Iterator<Item = (Labels, V)>, V: Series> Series for Labeled<I> {
     fn write(self, family: &mut Family<'_>) {
         for (labels, value) in self.0 {
-            // An empty set of labels would be written as `{}`.
-            if labels.is_empty() {
-                value.write(family);
-            } else {
-                let encoder = family.0.encode_family(&labels).expect(INFALLIBLE);
-                value.write(&mut Family(encoder, family.1));
-            }
+            let encoder = family.0.encode_family(&labels).expect(INFALLIBLE);
+            value.write(&mut Family(encoder, family.1));
         }
     }
 }
