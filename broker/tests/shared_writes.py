@@ -3,11 +3,15 @@
 
 usage: broker/tests/shared_writes.py BINARIES
 
-Two brokers run with a breakpoint on each atomic instruction (shared_writes.c). A cache line is shared
-if several shards write to it. One instruction may write to such a line as often as a shard makes its
-periodic reports, but not for each request.
+Two brokers run with a breakpoint on each atomic instruction (shared_writes.c). Each shard in turn gets
+requests, in two rounds. A cache line is shared if shards write to it alternately. One instruction may
+write to such a line as often as a shard makes its periodic reports, but not for each request.
 
-Exits with 3 without gcc, objdump or x86-64, or if requests are too slow to tell the two apart.
+If the disk scheduler finds a limit of the disk, shards take turns through shared memory by design.
+The check then starts again with new brokers. Their data is in TMPDIR, so a tmpfs avoids most limits.
+
+Exits with 3 without gcc, objdump or x86-64, if requests are too slow to tell them from reports, or if
+the disk is at a limit each time.
 """
 
 import os
@@ -19,7 +23,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
@@ -34,6 +38,13 @@ WARM_UP, REQUESTS = 20, 150
 # Shards report to the disk scheduler every 20 ms, and when its window of 200 ms ends.
 REPORTS_PER_SECOND, SPARE_REPORTS = 55, 5
 CACHE_LINE = 64
+# A line that two shards write to in both rounds changes its writer this often. The allocator also gives
+# one shard the memory that another has freed, which is a single change.
+SHARED_CHANGES = 3
+ATTEMPTS = 3
+# The scheduler logs every plan. Metrics would miss a limit that lasts only a second.
+LOG_FILTER = "info,corelog_log::resources::disk_scheduler=trace"
+PLAN, UNLIMITED = re.compile(r"iops=\S+ gathers=\w+"), "iops=inf gathers=false"
 HIT = struct.Struct("3q")
 
 # In the order of `gregs`, each with the names of its lowest 8, 4, 2 and 1 bytes.
@@ -100,52 +111,56 @@ class Client(Connection):
             raise Failed(f"a fetch from {self.topic} has returned error {error} and {length} bytes")
 
 
+# A broker, and a cache line of its memory.
+type Line = tuple[int, int]
+
+
 class Write(NamedTuple):
     broker: int
-    thread: int
+    shard: int
     site: int
     address: int
 
-    def line(self) -> tuple[int, int]:
+    def line(self) -> Line:
         return self.broker, self.address // CACHE_LINE
 
 
 class Breakpoints:
     def __init__(self, hits: Path, functions: list[str], cluster: LocalCluster) -> None:
         self.hits, self.functions = hits, functions
-        self.broker_of_shard = {
-            int(thread.name): broker["id"]
+        # A shard's threads for blocking calls have its name and its core.
+        self.shards = {
+            int(thread.name): (broker["id"], int(name[1]))
             for broker in cluster.description["brokers"]
             for thread in Path(f"/proc/{broker['pid']}/task").iterdir()
-            if re.fullmatch(r"shard-\d+\n", (thread / "comm").read_text())
+            if (name := re.fullmatch(r"shard-(\d+)\n", (thread / "comm").read_text()))
         }
 
-    def during(self, request: Callable[[Client], None], client: Client) -> tuple[Counter[Write], float]:
-        """The shards' atomic writes beside the requests, and the reports that fit into their time."""
-        for _ in range(WARM_UP):
-            request(client)
+    def during(self, request: Callable[[Client], None], client: Client, count: int) -> tuple[list[Write], float]:
+        """The shards' atomic writes beside the requests, in order, and the reports that fit into their time."""
         began = time.monotonic()
         os.truncate(self.hits, 0)
-        for _ in range(REQUESTS):
+        for _ in range(count):
             request(client)
-        noted, shards = self.hits.read_bytes(), self.broker_of_shard
+        noted = self.hits.read_bytes()
         reports = (time.monotonic() - began) * REPORTS_PER_SECOND + SPARE_REPORTS
         hits = HIT.iter_unpack(noted[: len(noted) - len(noted) % HIT.size])
-        return Counter(Write(shards[hit[0]], *hit) for hit in hits if hit[0] in shards), reports
+        return [Write(*self.shards[thread], site, address) for thread, site, address in hits if thread in self.shards], reports
 
     def check(self, what: str, request: Callable[[Client], None], clients: list[Client]) -> bool:
-        runs = [self.during(request, it) for it in clients]
+        warm_ups, runs = ([self.during(request, it, count) for it in clients] for count in (WARM_UP, REQUESTS))
         if not all(writes for writes, _ in runs):
             raise Failed("no shard has hit a breakpoint: the broker must be linked dynamically")
         if min(reports for _, reports in runs) >= REQUESTS:
             skip(f"{what} takes as long as the time between two reports")
-        writers = defaultdict(set)
-        for write in (it for writes, _ in runs for it in writes):
-            writers[write.line()].add(write.thread)
+        changes, last_writers = Counter[Line](), dict[Line, int]()
+        for write in (it for writes, _ in warm_ups + runs for it in writes):
+            changes[write.line()] += last_writers.get(write.line(), write.shard) != write.shard
+            last_writers[write.line()] = write.shard
         shared = Counter[str]()
         for writes, reports in runs:
-            for write, count in writes.items():
-                if count > reports and len(writers[write.line()]) > 1:
+            for write, count in Counter(writes).items():
+                if count > reports and changes[write.line()] >= SHARED_CHANGES:
                     shared[self.functions[write.site]] += count
         requests = REQUESTS * len(runs)
         print(f"{what}: {shared.total() / requests:.1f} writes to shared memory")
@@ -170,23 +185,22 @@ def connect(stack: ExitStack, cluster: LocalCluster, replicas: int) -> list[Clie
     return [stack.enter_context(Client(address, topic, partition)) for address, partition in leaders.items()]
 
 
-def main() -> None:
-    if len(sys.argv) != 2:
-        raise Failed(__doc__)
-    if platform.machine() != "x86_64" or not all(map(shutil.which, ("gcc", "objdump"))):
-        skip("this needs x86-64, gcc and objdump")
-    corelog, broker = (Path(sys.argv[1], it).resolve() for it in ("corelog", "corelog-broker"))
+def has_taken_turns(cluster: LocalCluster) -> bool:
+    plans = {it for broker in cluster.description["brokers"] for it in PLAN.findall(Path(broker["log"]).read_text())}
+    if not plans:
+        raise Failed(f"no broker has logged a plan of its disk scheduler: compare `{PLAN.pattern}` with the log")
+    return plans != {UNLIMITED}
+
+
+def attempt(corelog: Path, broker: Path, folder: Path, functions: list[str]) -> bool:
+    """False if a limit of the disk may explain the shared writes."""
     small, large = (record_batch([(b"", bytes(it))]) for it in (1000, 100_000))
     with ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="."))).resolve()
-        functions = build_library(broker, folder)
-        (folder / "hits").touch()
-        # The brokers inherit it, and shared_writes.c depends on it.
-        os.sched_setaffinity(0, [max(os.sched_getaffinity(0))])
-        flags = [f"--brokers={BROKERS}", f"--cores={SHARDS}", f"--data-dir={folder}/cluster", f"--program={broker}"]
+        data = stack.enter_context(tempfile.TemporaryDirectory())
+        flags = [f"--brokers={BROKERS}", f"--cores={SHARDS}", f"--data-dir={data}/cluster", f"--program={broker}"]
         flags += ["--set=kafka.shard.listeners=true", "--set=journal.file.bytes=4MiB"]
-        preload = os.environ | {"LD_PRELOAD": f"{folder}/breakpoints.so"}
-        cluster = stack.enter_context(LocalCluster(corelog, flags, folder / "log", preload))
+        env = os.environ | {"LD_PRELOAD": f"{folder}/breakpoints.so", "RUST_LOG": LOG_FILTER}
+        cluster = stack.enter_context(LocalCluster(corelog, flags, Path(data, "log"), env))
         breakpoints = Breakpoints(folder / "hits", functions, cluster)
         alone, replicated = (connect(stack, cluster, it) for it in (1, BROKERS))
         passed = [
@@ -195,8 +209,29 @@ def main() -> None:
             breakpoints.check("a produce that bypasses the journal", lambda it: it.append(large), alone),
             breakpoints.check("a produce with a follower's append", lambda it: it.append(small), replicated),
         ]
-    if not all(passed):
-        raise Failed("requests write to memory that shards share: count on the shard, and report periodically")
+        if not has_taken_turns(cluster) and not all(passed):
+            raise Failed("requests write to memory that shards share: count on the shard, and report periodically")
+        return all(passed)
+
+
+def main() -> None:
+    if len(sys.argv) != 2:
+        raise Failed(__doc__)
+    if platform.machine() != "x86_64" or not all(map(shutil.which, ("gcc", "objdump"))):
+        skip("this needs x86-64, gcc and objdump")
+    corelog, broker = (Path(sys.argv[1], it).resolve() for it in ("corelog", "corelog-broker"))
+    # TMPDIR may forbid executing the library.
+    with tempfile.TemporaryDirectory(dir=".") as name:
+        folder = Path(name).resolve()
+        functions = build_library(broker, folder)
+        (folder / "hits").touch()
+        # The brokers inherit it, and shared_writes.c depends on it.
+        os.sched_setaffinity(0, [max(os.sched_getaffinity(0))])
+        for _ in range(ATTEMPTS):
+            if attempt(corelog, broker, folder, functions):
+                return
+            print("the disk was at a limit, so these results do not count")
+    skip(f"the disk was at a limit {ATTEMPTS} times: set TMPDIR to a tmpfs or an idle disk")
 
 
 if __name__ == "__main__":
