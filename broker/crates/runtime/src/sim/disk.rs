@@ -36,9 +36,8 @@
 //! space while it is open.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
@@ -49,19 +48,20 @@ use rand::{Rng, SeedableRng};
 
 use super::super::backend::{self, Backend};
 use super::super::buffer::BLOCK;
-use super::super::fs::FileTimes;
 use super::super::sync::oneshot;
 use super::image::{Change, Image};
 use super::namespace::Namespace;
 
 mod copies;
 mod corruption;
+mod inodes;
 mod limits;
 mod operations;
 mod read_faults;
 
 pub use copies::CopyTool;
 pub use corruption::DirectorySnapshot;
+use inodes::{Inode, Inodes, Usage};
 use limits::Limits;
 pub(crate) use operations::{SimulatedCachedFile, SimulatedFile};
 pub use read_faults::ReadFault;
@@ -134,30 +134,10 @@ type Observer = Box<dyn FnMut(Operation, &Path, usize)>;
 
 type Completion = Box<dyn FnOnce(&SimulatedDisk)>;
 
-#[derive(Default, Clone)]
-struct Inode {
-    /// What reads see.
-    current: Image,
-    /// What is guaranteed to survive a power loss.
-    durable: Image,
-    /// Completed changes that no sync has covered, oldest first, with their sequence.
-    pending: Vec<(u64, Change)>,
-    /// It is written through the page cache.
-    is_cached: bool,
-    /// The sequence number and byte range of the last completed write.
-    last_write: Option<(u64, Range<u64>)>,
-    times: FileTimes,
-    /// Its ctime and mtime by `State::stamp_ns`.
-    changed_ns: i64,
-    modified_ns: i64,
-    /// The numbers of the blocks that a reflink copy has too.
-    shared_blocks: BTreeSet<u64>,
-}
-
 struct State {
     random: StdRng,
     namespace: Namespace,
-    inodes: BTreeMap<u64, Inode>,
+    inodes: Inodes,
     /// Changes that were submitted and have not completed, with the file they belong to.
     in_flight: BTreeMap<u64, (u64, Change)>,
     /// The inode and generation of each handle that may still be open.
@@ -209,7 +189,7 @@ impl SimulatedDisk {
             // numbers.
             random: StdRng::seed_from_u64(seed ^ 0xD15C_D15C_D15C_D15C),
             namespace: Namespace::new(),
-            inodes: BTreeMap::new(),
+            inodes: Inodes::default(),
             in_flight: BTreeMap::new(),
             handles: Vec::new(),
             next_inode: 1,
@@ -295,7 +275,7 @@ impl SimulatedDisk {
     /// The bytes that count against the capacity.
     #[doc(hidden)]
     pub fn used_bytes(&self) -> u64 {
-        self.0.borrow().used_now()
+        self.0.borrow_mut().usage().current
     }
 
     /// Makes all operations hang until `resume`.
@@ -321,14 +301,14 @@ impl SimulatedDisk {
     pub fn leave_room(&self, bytes: Option<u64>) {
         let mut state = self.0.borrow_mut();
         state.make_durable();
-        state.capacity = bytes.map(|bytes| state.used() + bytes);
+        state.capacity = bytes.map(|bytes| state.usage().held + bytes);
     }
 
     /// Shares the written blocks of all files with a copy, as `cp -a` does on XFS. The copy's part of
     /// the capacity grows with each block that is overwritten.
     #[doc(hidden)]
     pub fn reflink_all(&self) {
-        for file in self.0.borrow_mut().inodes.values_mut() {
+        for (_, file) in self.0.borrow_mut().inodes.iter_mut() {
             file.shared_blocks = (0..file.current.filled().div_ceil(BLOCK as u64)).insert_all();
         }
     }
@@ -460,18 +440,13 @@ impl SimulatedDisk {
             for (_, change) in std::mem::take(&mut inode.pending) {
                 change.apply_damaged(&mut inode.durable, random);
             }
-            for change in uncertain.remove(id).unwrap_or_default() {
+            for change in uncertain.remove(&id).unwrap_or_default() {
                 change.apply_damaged(&mut inode.durable, random);
             }
             inode.current = inode.durable.clone();
         }
         namespace.power_cut(random);
-        let reachable: Vec<u64> = namespace
-            .files()
-            .into_iter()
-            .map(|(_, inode)| inode)
-            .collect();
-        inodes.retain(|id, _| reachable.contains(id));
+        inodes.retain(|id| namespace.links(id) > 0);
         state.generation += 1;
         state.stamp_ns += 1;
         state.boot += 1;
@@ -483,7 +458,7 @@ impl SimulatedDisk {
         for (id, change) in std::mem::take(&mut state.in_flight).into_values() {
             let sequence = state.next_sequence();
             let State { random, inodes, .. } = &mut *state;
-            let inode = inodes.get_mut(&id).expect("an open file keeps its inode");
+            let inode = inodes.get_mut(id);
             let before = inode.current.clone();
             change.apply_damaged(&mut inode.current, random);
             if inode.current.len() != before.len() {
@@ -614,9 +589,7 @@ impl State {
     }
 
     fn inode(&mut self, inode: u64) -> &mut Inode {
-        self.inodes
-            .get_mut(&inode)
-            .expect("inodes are removed only by a power loss")
+        self.inodes.get_mut(inode)
     }
 
     fn create_inode(&mut self, path: &Path) -> io::Result<u64> {
@@ -634,7 +607,7 @@ impl State {
         let sequence = self.next_sequence();
         self.namespace.link_file(path, inode, sequence)?;
         self.next_inode += 1;
-        self.inodes.insert(inode, Inode::default());
+        self.inodes.create(inode);
         self.stamp(inode);
         Ok(inode)
     }
@@ -653,7 +626,7 @@ impl State {
         self.ensure_space(growth)?;
         self.stamp(id);
         let State { random, inodes, .. } = self;
-        let inode = inodes.get_mut(&id).expect("an open file keeps its inode");
+        let inode = inodes.get_mut(id);
         match fault {
             None => {
                 if let Change::Write { position, bytes } = &change {
@@ -710,7 +683,7 @@ impl State {
     /// Makes in-place overwrites below `covered` durable in all files, as a device cache flush
     /// does.
     fn flush_device(&mut self, covered: u64) {
-        for file in self.inodes.values_mut().filter(|file| !file.is_cached) {
+        for (_, file) in self.inodes.iter_mut().filter(|(_, file)| !file.is_cached) {
             let pending = file.pending.iter();
             let saved =
                 pending.take_while(|(at, it)| *at < covered && it.is_in_place(&file.durable));
@@ -725,9 +698,9 @@ impl State {
         let Some(capacity) = self.capacity.filter(|_| bytes > 0) else {
             return Ok(());
         };
-        if self.used() + bytes > capacity {
+        if self.usage().held + bytes > capacity {
             self.make_durable();
-            if self.used() + bytes > capacity {
+            if self.usage().held + bytes > capacity {
                 return Err(Fault::NoSpace.into());
             }
         }
@@ -744,39 +717,17 @@ impl State {
         handle
     }
 
-    fn open_inodes(&self) -> impl Iterator<Item = u64> {
-        let handles = self.handles.iter().filter_map(|it| Some(*it.upgrade()?));
-        handles.filter_map(|(inode, generation)| (generation == self.generation).then_some(inode))
-    }
-
-    /// Bytes in use, including those whose release is not yet durable.
-    fn used(&self) -> u64 {
-        let mut kept = self.namespace.kept_files();
-        kept.extend(self.open_inodes());
-        let files = kept.iter().filter_map(|inode| self.inodes.get(inode));
-        files
-            .map(|file| file.current.space().max(file.durable.space()))
-            .sum()
-    }
-
-    /// Bytes in use once all completed changes are durable.
-    fn used_now(&self) -> u64 {
-        let mut files = self.namespace.inodes();
-        files.extend(self.open_inodes());
-        files.sort_unstable();
-        files.dedup();
-        let files = files.iter().filter_map(|inode| self.inodes.get(inode));
-        files.map(|file| file.current.space()).sum()
+    fn usage(&mut self) -> Usage {
+        self.inodes.usage(&mut self.namespace, |inode| {
+            let mut handles = self.handles.iter().filter_map(Weak::upgrade);
+            handles.any(|it| *it == (inode, self.generation))
+        })
     }
 
     /// Makes all completed changes durable.
     fn make_durable(&mut self) {
         self.namespace.commit_all();
-        for file in self.inodes.values_mut() {
-            for (_, change) in std::mem::take(&mut file.pending) {
-                change.apply(&mut file.durable);
-            }
-        }
+        self.inodes.commit_all();
     }
 
     fn delay(&mut self, operation: Operation) -> Duration {

@@ -16,7 +16,50 @@ pub(super) enum Entry {
     Directory(u64),
 }
 
-type Directories = BTreeMap<u64, BTreeMap<String, Entry>>;
+#[derive(Debug, Clone, Default)]
+struct Tree {
+    directories: BTreeMap<u64, BTreeMap<String, Entry>>,
+    /// The number of entries of each file that has any.
+    links: BTreeMap<u64, u64>,
+    /// The files whose `links` have changed since [`Namespace::take_relinked`].
+    relinked: BTreeSet<u64>,
+}
+
+impl Tree {
+    /// `None` removes the entry.
+    fn set(&mut self, directory: u64, name: &str, entry: Option<Entry>) {
+        let entries = self.directories.entry(directory).or_default();
+        let old = match entry {
+            Some(entry) => entries.insert(name.to_owned(), entry),
+            None => entries.remove(name),
+        };
+        for (entry, change) in [(entry, 1), (old, -1)] {
+            if let Some(Entry::File(inode)) = entry {
+                let links = self.links.entry(inode).or_default();
+                *links = links.strict_add_signed(change);
+                if *links == 0 {
+                    self.links.remove(&inode);
+                }
+                self.relinked.insert(inode);
+            }
+        }
+    }
+
+    /// A copy without the directories that have no path.
+    fn reachable(&self) -> Self {
+        let (mut tree, mut directories) = (Self::default(), vec![ROOT]);
+        while let Some(directory) = directories.pop() {
+            tree.directories.entry(directory).or_default();
+            for (name, entry) in &self.directories[&directory] {
+                tree.set(directory, name, Some(*entry));
+                if let Entry::Directory(inner) = entry {
+                    directories.push(*inner);
+                }
+            }
+        }
+        tree
+    }
+}
 
 /// An atomic change of directory entries. A rename both removes and adds one.
 #[derive(Debug, Clone)]
@@ -27,15 +70,12 @@ struct NameChange {
 }
 
 impl NameChange {
-    fn apply(&self, directories: &mut Directories) {
+    fn apply(&self, tree: &mut Tree) {
         for (directory, name) in &self.removed {
-            directories.entry(*directory).or_default().remove(name);
+            tree.set(*directory, name, None);
         }
         for (directory, name, entry) in &self.added {
-            directories
-                .entry(*directory)
-                .or_default()
-                .insert(name.clone(), *entry);
+            tree.set(*directory, name, Some(*entry));
         }
     }
 
@@ -49,8 +89,8 @@ impl NameChange {
 
 #[derive(Debug, Clone)]
 pub(super) struct Namespace {
-    current: Directories,
-    durable: Directories,
+    current: Tree,
+    durable: Tree,
     /// Changes that no sync of their directory has covered, oldest first.
     pending: Vec<NameChange>,
     next_directory: u64,
@@ -77,8 +117,8 @@ fn names(path: &Path) -> io::Result<Vec<String>> {
 
 impl Namespace {
     pub(super) fn new() -> Self {
-        let mut root = Directories::new();
-        root.insert(ROOT, BTreeMap::new());
+        let mut root = Tree::default();
+        root.directories.insert(ROOT, BTreeMap::new());
         Self {
             current: root.clone(),
             durable: root,
@@ -117,7 +157,7 @@ impl Namespace {
     }
 
     fn entries(&self, directory: u64) -> &BTreeMap<String, Entry> {
-        &self.current[&directory]
+        &self.current.directories[&directory]
     }
 
     /// Splits a path into its parent directory and file name.
@@ -155,8 +195,8 @@ impl Namespace {
                 None => {
                     let created = self.next_directory;
                     self.next_directory += 1;
-                    self.current.insert(created, BTreeMap::new());
-                    self.durable.insert(created, BTreeMap::new());
+                    self.current.directories.insert(created, BTreeMap::new());
+                    self.durable.directories.insert(created, BTreeMap::new());
                     self.change(NameChange {
                         sequence,
                         removed: Vec::new(),
@@ -258,37 +298,27 @@ impl Namespace {
         files
     }
 
-    /// The inode of every file, in no order.
-    pub(super) fn inodes(&self) -> Vec<u64> {
-        let (mut inodes, mut directories) = (Vec::new(), vec![ROOT]);
-        while let Some(directory) = directories.pop() {
-            for entry in self.entries(directory).values() {
-                match entry {
-                    Entry::File(inode) => inodes.push(*inode),
-                    Entry::Directory(inner) => directories.push(*inner),
-                }
-            }
-        }
-        inodes
-    }
-
     /// The inodes linked in the current or the durable tree.
     pub(super) fn kept_files(&self) -> BTreeSet<u64> {
-        let directories = self.current.values().chain(self.durable.values());
-        let entries = directories.flat_map(BTreeMap::values);
-        let files = entries.filter_map(|entry| match entry {
-            Entry::File(inode) => Some(*inode),
-            Entry::Directory(_) => None,
-        });
-        files.collect()
+        let files = self.current.links.keys().chain(self.durable.links.keys());
+        files.copied().collect()
+    }
+
+    pub(super) fn is_kept(&self, inode: u64) -> bool {
+        self.current.links.contains_key(&inode) || self.durable.links.contains_key(&inode)
     }
 
     /// The hard link count.
     pub(super) fn links(&self, inode: u64) -> u64 {
-        let entries = self.current.values().flat_map(BTreeMap::values);
-        entries
-            .filter(|entry| **entry == Entry::File(inode))
-            .count() as u64
+        self.current.links.get(&inode).copied().unwrap_or(0)
+    }
+
+    /// The files that have gained or lost a link in either tree since the last call.
+    pub(super) fn take_relinked(&mut self) -> impl Iterator<Item = u64> + use<> {
+        let take = |tree: &mut Tree| std::mem::take(&mut tree.relinked);
+        take(&mut self.current)
+            .into_iter()
+            .chain(take(&mut self.durable))
     }
 
     /// Makes the changes of a directory durable that were complete before `sequence`.
@@ -317,6 +347,7 @@ impl Namespace {
                 change.apply(&mut self.durable);
             }
         }
+        self.durable = self.durable.reachable();
         self.current = self.durable.clone();
     }
 }

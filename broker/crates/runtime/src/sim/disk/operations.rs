@@ -239,10 +239,10 @@ impl SimulatedDisk {
     }
 
     pub(crate) fn free_space(&self) -> FreeSpace {
-        let state = self.0.borrow();
+        let mut state = self.0.borrow_mut();
         FreeSpace {
             bytes: state.capacity.map_or(u64::MAX, |capacity| {
-                capacity.saturating_sub(state.used_now())
+                capacity.saturating_sub(state.usage().current)
             }),
             files: state.files_max.map_or(u64::MAX, |most| {
                 most.saturating_sub(state.namespace.kept_files().len() as u64)
