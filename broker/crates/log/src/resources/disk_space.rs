@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use corelog_protocol::ShardId;
 use corelog_runtime::{
-    BLOCK, FreeSpace, Notify, ReserveNeeds, Semaphore, SpacePriority, Storage, is_full, sleep,
+    BLOCK, FreeSpace, Instant, Notify, ReserveNeeds, Semaphore, SpacePriority, Storage, is_full,
+    now, sleep,
 };
 use futures_util::future::{LocalBoxFuture, select};
 
@@ -44,6 +45,8 @@ pub(crate) struct DiskSpace {
     needs: Cell<ReserveNeeds>,
     /// Keeps this shard's many partitions from competing for the reserve's lock.
     probing: Semaphore,
+    /// When the last probe for free space ended, and whether it found any.
+    last_probe: Cell<Option<(Instant, bool)>>,
     /// Pending file deletions skip their delay.
     is_expedited: Cell<bool>,
     expedited: Notify,
@@ -68,6 +71,7 @@ impl DiskSpace {
             rejected: Cell::default(),
             needs: Cell::default(),
             probing: Semaphore::new(1),
+            last_probe: Cell::default(),
             is_expedited: Cell::default(),
             expedited: Notify::new(),
         }
@@ -84,8 +88,11 @@ impl DiskSpace {
     }
 
     /// Whether users' records are, or would be, rejected. Probes only a disk that seems full.
+    ///
+    /// Retention asks this for each partition, and checkpoints wait for the lock that a probe takes.
+    /// So a probe's result is reused for one [`POLL_INTERVAL`].
     pub(crate) async fn is_full(&self) -> bool {
-        self.blocked_path().is_some() || (self.is_scarce() && !self.has_free_space().await)
+        self.blocked_path().is_some() || (self.is_scarce() && !self.probe(POLL_INTERVAL).await)
     }
 
     /// The file that could not be allocated, while appends are being rejected.
@@ -127,9 +134,21 @@ impl DiskSpace {
 
     /// Whether there is space for a small file or a new segment.
     pub(crate) fn has_free_space(&self) -> LocalBoxFuture<'_, bool> {
+        self.probe(Duration::ZERO)
+    }
+
+    /// Whether there is free space, by a probe that is younger than `max_age`.
+    fn probe(&self, max_age: Duration) -> LocalBoxFuture<'_, bool> {
         Box::pin(async move {
             let _permit = self.probing.acquire(1).await;
-            self.storage.has_room_for_records().await.unwrap_or(true)
+            if let Some((ended, has_room)) = self.last_probe.get()
+                && ended.elapsed() < max_age
+            {
+                return has_room;
+            }
+            let has_room = self.storage.has_room_for_records().await.unwrap_or(true);
+            self.last_probe.set(Some((now(), has_room)));
+            has_room
         })
     }
 

@@ -1,6 +1,7 @@
 //! The disk fills up during appends, truncation, retention and compaction, and may stay full across
 //! a restart. No acknowledged record is lost, and deletions free space.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use corelog_runtime::sim::Fault::NoSpace;
 use corelog_runtime::sim::Operation;
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{BufferPool, Simulator, Storage, now, sleep};
+use futures_util::future::join_all;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -331,6 +333,30 @@ fn a_copy_stops_while_records_are_still_taken() {
         while append(&rig.logs[&1], &mut model, &mut random).await {}
         assert!(rig.logs[&1].size_bytes() > 900 << 10);
         assert!(rig.shard.is_disk_full().await);
+    });
+}
+
+/// Scenario: retention asks for each of 10,000 partitions whether a nearly full disk is full. Each
+/// question took the reserve's lock for a probe. Checkpoints waited for that lock, and produces for them.
+#[test]
+fn many_partitions_share_a_probe_of_a_nearly_full_disk() {
+    let mut simulator = Simulator::new(1);
+    let (sim_disk, disk) = (simulator.disk(), storage(&simulator));
+    simulator.run(async {
+        let rig = start(disk, small_options(), &[LogConfig::default()]).await;
+        sleep(Duration::from_secs(5)).await;
+        let probes = Rc::new(Cell::new(0));
+        let counted = Rc::clone(&probes);
+        sim_disk.observe(move |operation, _, _| {
+            counted.update(|it| it + u32::from(operation == Operation::Allocate));
+        });
+        for (room, is_full) in [(8 << 20, false), (0, true), (8 << 20, false)] {
+            sim_disk.leave_room(Some(room));
+            let answers = join_all((0..1000).map(|_| rig.logs[&0].is_disk_full())).await;
+            assert!(answers.iter().all(|it| *it == is_full), "with {room} bytes");
+            assert_eq!(probes.take(), 1);
+            sleep(Duration::from_secs(1)).await;
+        }
     });
 }
 
