@@ -712,6 +712,8 @@ impl State {
         if self.handles.len() == self.handles.capacity() {
             self.handles.retain(|it| it.strong_count() > 0);
         }
+        // It may have been removed since the open completed.
+        self.inodes.count_again(inode);
         let handle = Rc::new((inode, generation));
         self.handles.push(Rc::downgrade(&handle));
         handle

@@ -89,12 +89,17 @@ impl Inodes {
         }
     }
 
+    /// A power loss may have removed the file.
+    pub(super) fn count_again(&mut self, id: u64) {
+        if let Some(file) = self.files.get_mut(&id) {
+            file.mark_stale(id, &mut self.stale);
+        }
+    }
+
     /// A removed file keeps its space while it `is_open`.
     pub(super) fn usage(&mut self, names: &mut Namespace, is_open: impl Fn(u64) -> bool) -> Usage {
         for id in names.take_relinked() {
-            if let Some(file) = self.files.get_mut(&id) {
-                file.mark_stale(id, &mut self.stale);
-            }
+            self.count_again(id);
         }
         self.stale.retain(|&id| {
             let Some(file) = self.files.get_mut(&id) else {
