@@ -45,6 +45,8 @@ ATTEMPTS = 3
 # The scheduler logs every plan. Metrics would miss a limit that lasts only a second.
 LOG_FILTER = "info,corelog_log::resources::disk_scheduler=trace"
 PLAN, UNLIMITED = re.compile(r"iops=\S+ gathers=\w+"), "iops=inf gathers=false"
+# The mangled names of the scheduler, and of the journal's commits, into which parts of it are inlined.
+TAKES_TURNS = re.compile(r"corelog_log_scheduler|RateLimiter|corelog_log\d+journal")
 HIT = struct.Struct("3q")
 
 # In the order of `gregs`, each with the names of its lowest 8, 4, 2 and 1 bytes.
@@ -147,7 +149,8 @@ class Breakpoints:
         hits = HIT.iter_unpack(noted[: len(noted) - len(noted) % HIT.size])
         return [Write(*self.shards[thread], site, address) for thread, site, address in hits if thread in self.shards], reports
 
-    def check(self, what: str, request: Callable[[Client], None], clients: list[Client]) -> bool:
+    def check(self, what: str, request: Callable[[Client], None], clients: list[Client]) -> set[str]:
+        """Returns the functions that write to shared memory for requests."""
         warm_ups, runs = ([self.during(request, it, count) for it in clients] for count in (WARM_UP, REQUESTS))
         if not all(writes for writes, _ in runs):
             raise Failed("no shard has hit a breakpoint: the broker must be linked dynamically")
@@ -166,7 +169,7 @@ class Breakpoints:
         print(f"{what}: {shared.total() / requests:.1f} writes to shared memory")
         for function, count in shared.most_common():
             print(f"    {count / requests:.1f} in {run(['c++filt', function], START).strip()}")
-        return not shared
+        return set(shared)
 
 
 def connect(stack: ExitStack, cluster: LocalCluster, replicas: int) -> list[Client]:
@@ -192,8 +195,8 @@ def has_taken_turns(cluster: LocalCluster) -> bool:
     return plans != {UNLIMITED}
 
 
-def attempt(corelog: Path, broker: Path, folder: Path, functions: list[str]) -> bool:
-    """False if a limit of the disk may explain the shared writes."""
+def attempt(corelog: Path, broker: Path, folder: Path, functions: list[str]) -> tuple[set[str], bool]:
+    """The functions that write to shared memory for requests, and whether the disk was at a limit."""
     small, large = (record_batch([(b"", bytes(it))]) for it in (1000, 100_000))
     with ExitStack() as stack:
         data = stack.enter_context(tempfile.TemporaryDirectory())
@@ -203,15 +206,13 @@ def attempt(corelog: Path, broker: Path, folder: Path, functions: list[str]) -> 
         cluster = stack.enter_context(LocalCluster(corelog, flags, Path(data, "log"), env))
         breakpoints = Breakpoints(folder / "hits", functions, cluster)
         alone, replicated = (connect(stack, cluster, it) for it in (1, BROKERS))
-        passed = [
+        writers = [
             breakpoints.check("a small produce", lambda it: it.append(small), alone),
             breakpoints.check("a fetch", Client.fetch_last_batch, alone),
             breakpoints.check("a produce that bypasses the journal", lambda it: it.append(large), alone),
             breakpoints.check("a produce with a follower's append", lambda it: it.append(small), replicated),
         ]
-        if not has_taken_turns(cluster) and not all(passed):
-            raise Failed("requests write to memory that shards share: count on the shard, and report periodically")
-        return all(passed)
+        return set[str]().union(*writers), has_taken_turns(cluster)
 
 
 def main() -> None:
@@ -228,9 +229,12 @@ def main() -> None:
         # The brokers inherit it, and shared_writes.c depends on it.
         os.sched_setaffinity(0, [max(os.sched_getaffinity(0))])
         for _ in range(ATTEMPTS):
-            if attempt(corelog, broker, folder, functions):
+            writers, was_limited = attempt(corelog, broker, folder, functions)
+            if not writers:
                 return
-            print("the disk was at a limit, so these results do not count")
+            if not (was_limited and all(map(TAKES_TURNS.search, writers))):
+                raise Failed("requests write to memory that shards share: count on the shard, and report periodically")
+            print("the disk was at a limit, so the shards had to take turns")
     skip(f"the disk was at a limit {ATTEMPTS} times: set TMPDIR to a tmpfs or an idle disk")
 
 
