@@ -267,6 +267,7 @@ fn removing_a_damaged_partition_metadata_file_loses_nothing() {
     site.assert_reads("orders", 0..30);
 }
 
+/// The error does not advise removing `partition.metadata`, but Kafka's operators do that.
 #[test]
 fn taking_over_another_topics_directory_replaces_no_record() {
     let mut site = Site::start("");
@@ -277,7 +278,7 @@ fn taking_over_another_topics_directory_replaces_no_record() {
     site.stop(&[3]);
     copy_folder(&other, &own);
     site.cluster.run(&[3]);
-    site.until_logged(3, "remove its partition.metadata and restart the broker");
+    site.until_logged(3, "belongs to topic id");
     site.assign("orders", &[3, 2, 1]);
     // This time the operator is faster than the broker, which has copied the replica by itself.
     site.stop(&[3]);
