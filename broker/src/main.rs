@@ -3,6 +3,8 @@
 use std::process::ExitCode;
 
 use corelog_runtime::ReleasingAllocator;
+// Cargo would warn that it is unused. `Cargo.toml` says why it is a dependency.
+use hdrhistogram as _;
 use mimalloc::MiMalloc;
 
 /// mimalloc uses huge pages, so a 1 MiB direct write is one DMA segment, not hundreds.
