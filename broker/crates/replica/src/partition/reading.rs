@@ -11,7 +11,7 @@ use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::{ErrorCode, Offset, OffsetQuery, Timestamp};
 use corelog_runtime::{Instant, now, timeout};
 use corelog_types::ApiError;
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{LocalBoxFuture, poll_immediate};
 
 use super::leader_lease::LeaseState;
 use super::replica::{ReadDecision, ReadRequest, RoleGeneration};
@@ -235,6 +235,13 @@ impl PartitionInner {
         mut read: Pin<&mut impl Future<Output = T>>,
     ) -> Result<T, ApiError> {
         let role_generation = self.replica.borrow().role_generation();
+        // A fetch may read its partitions one after the other, and must not wait an interval for each.
+        if self.shard_log.stalled_for() >= SLOW_IO_INTERVAL {
+            if let Some(output) = poll_immediate(read.as_mut()).await {
+                return Ok(output);
+            }
+            self.check_still_serves(role_generation)?;
+        }
         loop {
             if let Ok(output) = timeout(SLOW_IO_INTERVAL, read.as_mut()).await {
                 return Ok(output);
