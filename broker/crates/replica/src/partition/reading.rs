@@ -236,11 +236,12 @@ impl PartitionInner {
     ) -> Result<T, ApiError> {
         let role_generation = self.replica.borrow().role_generation();
         // A fetch may read its partitions one after the other, and must not wait an interval for each.
+        // Nor for a grace period, which each partition begins when it first checks its lease.
         if self.shard_log.stalled_for() >= SLOW_IO_INTERVAL {
             if let Some(output) = poll_immediate(read.as_mut()).await {
                 return Ok(output);
             }
-            self.check_still_serves(role_generation)?;
+            self.check_lease()?;
         }
         loop {
             if let Ok(output) = timeout(SLOW_IO_INTERVAL, read.as_mut()).await {

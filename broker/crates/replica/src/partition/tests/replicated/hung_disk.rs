@@ -34,6 +34,29 @@ fn a_read_from_a_hung_disk_ends_with_the_role_or_the_lease() {
     }
 }
 
+/// A fetch reads its partitions one after the other, so their delays would add up.
+#[test]
+fn a_read_ends_at_once_if_the_lease_has_expired_and_a_write_hangs() {
+    lead(LeadershipOrigin::Uncontested, |led| async move {
+        for _ in 0..16 {
+            led.commit(produce_bytes(batch(1, 512 << 10))).await;
+        }
+        sleep(LONG).await;
+        led.voters_confirm();
+        led.commit(produce(1)).await;
+        let cached = led.log_end() - 1;
+        led.rig.disk.stall();
+        let _hung = led.send(Acks::All);
+        let with_lease = with_renewed_lease(&led, Box::pin(led.read(0))).await;
+        assert_eq!(with_lease, None, "a leader waits for its disk");
+
+        sleep(LONG).await;
+        assert_eq!(timeout(MOMENT, led.read(0)).await.ok(), Some(NOT_LEADER));
+        assert_eq!(led.read(cached).await, ErrorCode::None);
+        led.rig.disk.resume();
+    });
+}
+
 #[test]
 fn produces_behind_a_hung_append_are_redirected_once_the_broker_is_fenced() {
     lead(LeadershipOrigin::Uncontested, |led| async move {
