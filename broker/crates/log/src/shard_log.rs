@@ -22,7 +22,7 @@ use corelog_types::TopicPartition;
 use futures_util::future::{LocalBoxFuture, select};
 
 use crate::canary::{Canary, is_planted};
-use crate::compaction::Compaction;
+use crate::compaction::{self, Compaction};
 use crate::journal::{CacheRing, GroupCommitter, JournalFiles, ProgressFile};
 use crate::options::RING_GROWTH;
 use crate::partition::{OpenLogs, PartitionLog, directory, write_out_large_tails};
@@ -380,6 +380,19 @@ impl ShardLog {
     #[inline]
     pub fn largest_append(&self) -> usize {
         self.resources().memory.tails.budget() / 4
+    }
+
+    /// The largest stored batch that compaction reads.
+    #[doc(hidden)]
+    pub fn max_compacted_batch_bytes(&self) -> usize {
+        compaction::limits::max_stored_bytes(&self.resources().memory)
+    }
+
+    /// The most bytes that compaction decompresses a batch to.
+    #[doc(hidden)]
+    #[inline]
+    pub fn max_compacted_decompressed_bytes(&self) -> usize {
+        compaction::limits::max_decompressed_bytes(&self.resources().memory)
     }
 
     /// The most bytes that one append can ever get memory for.

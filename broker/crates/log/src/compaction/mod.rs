@@ -25,6 +25,7 @@ mod cleaned;
 mod error;
 mod header_check;
 mod last_batches;
+pub(crate) mod limits;
 mod offset_map;
 mod plan;
 mod rewrite;
@@ -109,10 +110,9 @@ impl Compaction {
 
 /// Helpers for the submodules.
 impl Compaction {
-    /// The maximum size of one read or write. Capped at 1/32 of the budget, because up to six
-    /// buffers are held at once.
+    /// The maximum size of one read or write.
     fn io_bytes(&self) -> usize {
-        let affordable = self.resources.memory.compaction.budget() / 32;
+        let affordable = limits::max_io_bytes(&self.resources.memory);
         let bytes = self.resources.options.compaction.io_bytes.min(affordable);
         (bytes / BLOCK * BLOCK).max(BLOCK)
     }

@@ -7,12 +7,10 @@ use corelog_protocol::record::{BatchView, CompressionError, FilterError, ReadBat
 use corelog_runtime::Charge;
 
 use super::error::CleanerError;
+use super::limits::max_decompressed_bytes;
 use super::rewrite::Round;
 use crate::resources::Memory;
 
-/// The limit for a decompressed batch, further capped at an eighth of the memory budget. A larger
-/// batch makes its log uncleanable.
-pub(super) const LARGEST_DECOMPRESSED: usize = 64 << 20;
 /// The limit that is kept between reads.
 const KEPT: usize = 1 << 20;
 /// Growth factor of the limit when a batch does not fit.
@@ -33,7 +31,9 @@ impl<'a> ScratchMemory<'a> {
             allowed: 0,
             charge: None,
         };
-        scratch.grow(KEPT.min(largest(memory))).await?;
+        scratch
+            .grow(KEPT.min(max_decompressed_bytes(memory)))
+            .await?;
         Ok(scratch)
     }
 
@@ -45,8 +45,9 @@ impl<'a> ScratchMemory<'a> {
         batch: &BatchView<'_>,
         mut run: impl FnMut(&mut Round, usize) -> Result<T, FilterError>,
     ) -> Result<Result<T, FilterError>, CleanerError> {
-        let largest = largest(self.memory);
-        let at_least = batch.size_in_bytes().min(largest);
+        let largest = max_decompressed_bytes(self.memory);
+        // An uncompressed batch needs memory only for its filtered copy.
+        let at_least = batch.size_in_bytes().div_ceil(2).min(largest);
         if at_least > self.allowed {
             round.release_scratch();
             self.grow(at_least).await?;
@@ -84,11 +85,6 @@ impl<'a> ScratchMemory<'a> {
         self.allowed = allowed;
         Ok(())
     }
-}
-
-/// The maximum decompression limit.
-fn largest(memory: &Memory) -> usize {
-    LARGEST_DECOMPRESSED.min(memory.compaction.budget() / 8)
 }
 
 fn is_too_small(error: &FilterError) -> bool {

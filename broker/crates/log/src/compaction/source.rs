@@ -5,6 +5,7 @@ use corelog_runtime::{Charge, ReadBuffer, Task, is_media_error, spawn};
 
 use super::Compaction;
 use super::error::CleanerError;
+use super::limits::max_stored_bytes;
 use crate::segments::{FileGuard, Segment};
 
 /// Consecutive whole batches.
@@ -105,8 +106,7 @@ impl<'a> SegmentReader<'a> {
         if size as u64 > left {
             return Err(self.damaged("a batch runs beyond the end of the segment"));
         }
-        let limit = self.compaction.resources.memory.compaction.budget() / 4;
-        if size > limit {
+        if size > max_stored_bytes(&self.compaction.resources.memory) {
             return Err(self.uncleanable(format!(
                 "a batch of {size} bytes is more than a quarter of the shard's memory"
             )));

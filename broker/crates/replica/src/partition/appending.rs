@@ -149,11 +149,12 @@ fn admit(
     inner.check_not_deposed().map_err(Invalid)?;
     let time = Timestamp::new(unix_millis());
     let (epoch, acks) = (command.leader_epoch, command.acks);
-    let checked = inner
-        .replica
-        .borrow()
-        .check_append(epoch, origin, acks, batches, time);
+    let replica = inner.replica.borrow();
+    let checked = replica.check_append(epoch, origin, acks, batches, time);
     let checked = checked.map_err(Invalid)?;
+    let compactable = replica.rules().check_compactable(&inner.shard_log, batches);
+    compactable.map_err(Invalid)?;
+    drop(replica);
     if checked.has_transactional {
         let unverified = unverified_producer(inner, &produce.origin, acks, batches);
         if let Some(producer) = unverified.map_err(OutOfOrder)? {

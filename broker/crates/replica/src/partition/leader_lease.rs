@@ -11,7 +11,8 @@
 //! So the next leader starts after that probe was sent. It then observes the *lease wait*, until
 //! the old lease has expired on any clock. acks=all needs neither, because only the real ISR can
 //! complete it, and nor do reads of committed records. They protect responses that rest on this
-//! replica's state alone. Decision 26 has the rationale and a model.
+//! replica's state alone. Decision 26 has the rationale and a model. The lease's expiry also ends
+//! a read that waits for a slow disk.
 //!
 //! The next leader does acknowledge produces during the old lease. The latest offset is therefore
 //! returned only if leadership was confirmed after the request arrived.

@@ -3,6 +3,7 @@
 //! [`LogValidator::check`] does all that needs no waiting: headers and uncompressed records.
 //! Compressed records are left to [`LogValidator::scan`].
 
+use corelog_log::ShardLog;
 use corelog_protocol::record::{BatchError, BatchView, split_batches};
 use corelog_protocol::{Compression, ErrorCode, Timestamp, TimestampType};
 use corelog_runtime::wall_clock::uncertainty_millis;
@@ -122,6 +123,32 @@ impl LogValidator {
                 self.max_batch_bytes
             ),
         ))
+    }
+
+    /// Rejects a batch of a compacted topic that compaction could not read. [`LogValidator::scan`]
+    /// limits what a compressed batch decompresses to.
+    #[inline]
+    pub(super) fn check_compactable(&self, log: &ShardLog, payload: &[u8]) -> Result<(), ApiError> {
+        if !self.compacted {
+            return Ok(());
+        }
+        for batch in split_batches(payload).flatten() {
+            let gets_compressed = batch.compression() == Some(Compression::None)
+                && self.other_codec(&batch).is_some();
+            let limit = match gets_compressed {
+                true => log.max_compacted_decompressed_bytes(),
+                false => log.max_compacted_batch_bytes(),
+            };
+            let bytes = batch.size_in_bytes();
+            if bytes > limit {
+                let message = format!(
+                    "a batch of {bytes} bytes is larger than the {limit} that compaction can read: \
+                     send smaller batches, or raise shard.memory.bytes"
+                );
+                return Err(ApiError::new(ErrorCode::MessageTooLarge, message));
+            }
+        }
+        Ok(())
     }
 
     /// Returns whether the batch needs a scan.

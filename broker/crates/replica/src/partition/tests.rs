@@ -26,6 +26,7 @@ use corelog_types::TopicPartition;
 use super::mailbox::MAILBOX_BYTES;
 use super::{Assignment, FetchCommand, FetchOutcome, Partition, ProduceCommand};
 
+mod compacted;
 mod fetch_handles;
 mod replicated;
 mod retries;

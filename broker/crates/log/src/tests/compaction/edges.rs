@@ -431,7 +431,7 @@ fn a_small_memory_bounds_what_a_compaction_holds() {
 
 #[test]
 fn what_a_batch_decompresses_to_is_charged_and_bounded() {
-    const LARGE: usize = 768 << 10;
+    const LARGE: usize = 896 << 10;
     for (memory, is_compacted) in [(32 << 20, true), (4 << 20, false)] {
         let mut simulator = Simulator::new(13);
         let disk = storage(&simulator);
