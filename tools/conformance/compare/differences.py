@@ -101,6 +101,7 @@ REASONS: list[tuple] = [
     # The cluster.
     ("^DescribeQuorum", r"(LogEndOffset|HighWatermark|Nodes)$", "the metadata log is each broker's own"),
     ("^DescribeQuorum", r"ReplicaDirectoryId$", "the compared Kafka has a static quorum, whose voters have no directory id"),
+    ("^DescribeQuorum", r"LeaderEpoch$", "a new metadata log begins in term 1, and each start holds an election"),
     ("^ElectLeaders", r"ReplicaElectionResults\[[^\]]*\]$", "topics of which no partition needed an election",
      lambda kafka, corelog: corelog is None and kafka["PartitionResult"] == []),
     # Groups.
