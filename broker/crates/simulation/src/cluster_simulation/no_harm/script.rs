@@ -4,6 +4,7 @@
 //! Only one zone is away at a time. Which partitions survive the loss of two depends on where
 //! their replicas happen to be, so the runs could differ without anybody's fault.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use corelog_protocol::Acks;
@@ -204,19 +205,21 @@ fn backlog() -> Vec<Step> {
 
 /// A demotion takes about nine seconds to be forced. Some loads last long enough for several.
 fn busy(mut steps: Vec<Step>) -> Vec<Step> {
+    const USUAL_LOAD_MS: Range<u64> = 8_500..10_000;
     let millis = if once_in(25) {
         draw(12_000..35_000)
     } else {
-        draw(8_500..10_000)
+        draw(USUAL_LOAD_MS)
     };
     // Links are compared with their past.
     steps.insert(0, wait(draw(500..1_000)));
-    steps.extend([
-        wait(millis),
-        Step::Probe(Acks::Leader),
-        Step::EndLoad,
-        Step::Probe(Acks::All),
-    ]);
+    steps.extend([wait(millis), Step::Probe(Acks::Leader), Step::EndLoad]);
+    // The link takes up to half a burst's length to send its backlog. Meanwhile it is too slow for
+    // the ISR of any partition that has moved there. The probe allows for the usual length only.
+    if millis > USUAL_LOAD_MS.end {
+        steps.push(wait((millis - USUAL_LOAD_MS.end) / 2));
+    }
+    steps.push(Step::Probe(Acks::All));
     steps
 }
 
