@@ -27,8 +27,12 @@ const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
 fn main() {
     let (_, librdkafka) = get_rdkafka_version();
+    let pinned = include_str!("../Cargo.toml")
+        .split_once("rdkafka = { version = \"=")
+        .and_then(|(_, rest)| rest.split('"').next())
+        .expect("Cargo.toml pins rdkafka");
     run(
-        &format!("0.39.0 (librdkafka {librdkafka})"),
+        &format!("{pinned} (librdkafka {librdkafka})"),
         &[
             ("metadata", metadata),
             ("round-trip-of-every-codec", || {
