@@ -108,14 +108,12 @@ impl<'a> Output<'a> {
         let mut source = SegmentReader::open(self.compaction, self.first).await?;
         let mut left = self.position;
         while left > 0 {
-            let Some(run) = source.next().await? else {
-                break;
-            };
+            let read = source.next_bytes().await?;
             if self.compaction.is_over(self.log) {
                 return Err(CleanerError::Ended);
             }
-            let length = left.min(run.bytes.len() as u64);
-            let bytes = &run.bytes[..usize::try_from(length).expect("part of a buffer")];
+            let length = left.min(read.len() as u64);
+            let bytes = &read[..usize::try_from(length).expect("part of a buffer")];
             writer.write(bytes).await?;
             left -= length;
         }

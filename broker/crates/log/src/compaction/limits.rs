@@ -1,8 +1,8 @@
 //! The largest batches that compaction reads. A larger batch makes its log uncleanable.
 //!
 //! A compaction holds the offset map (a quarter of the pool), six I/O buffers (an eighth), a stored
-//! batch and its filtered copy. With a compressed batch it also holds the decompressed records. These
-//! limits let all of that fit.
+//! batch and its filtered copy. With a compressed batch it also holds the decompressed records. All of
+//! that fits, unless a compressed batch is larger than its records may be.
 
 use crate::resources::Memory;
 

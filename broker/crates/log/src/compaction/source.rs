@@ -60,14 +60,7 @@ impl<'a> SegmentReader<'a> {
         if left == 0 {
             return Ok(None);
         }
-        let (read, step) = match self.ahead.take() {
-            Some((task, step)) => (task.await, step),
-            None => {
-                let step = self.step(left);
-                (self.file.read_at(position, step).await, step)
-            }
-        };
-        let mut buffer = self.check(read, step)?;
+        let mut buffer = self.read(left).await?;
         let mut whole = whole_batches(&buffer);
         if whole == 0 {
             whole = self.first_size(&buffer, left)?;
@@ -83,6 +76,27 @@ impl<'a> SegmentReader<'a> {
             position,
             bytes: buffer.slice(0..whole),
         }))
+    }
+
+    /// The next bytes, which may end within a batch. So a large batch takes no more memory. Some
+    /// bytes must be left.
+    pub(super) async fn next_bytes(&mut self) -> Result<ReadBuffer, CleanerError> {
+        let left = self.segment.size() - self.position;
+        let buffer = self.read(left).await?;
+        self.position += buffer.len() as u64;
+        self.read_ahead(left - buffer.len() as u64);
+        Ok(buffer)
+    }
+
+    async fn read(&mut self, left: u64) -> Result<ReadBuffer, CleanerError> {
+        let (read, step) = match self.ahead.take() {
+            Some((task, step)) => (task.await, step),
+            None => {
+                let step = self.step(left);
+                (self.file.read_at(self.position, step).await, step)
+            }
+        };
+        self.check(read, step)
     }
 
     fn check(

@@ -152,8 +152,11 @@ fn admit(
     let replica = inner.replica.borrow();
     let checked = replica.check_append(epoch, origin, acks, batches, time);
     let checked = checked.map_err(Invalid)?;
-    let compactable = replica.rules().check_compactable(&inner.shard_log, batches);
-    compactable.map_err(Invalid)?;
+    // A coordinator has its own limits. After a rejection it would reload its log, and try again.
+    if !matches!(produce.origin, Origin::Coordinator | Origin::CoordinatorLog) {
+        let compactable = replica.rules().check_compactable(&inner.shard_log, batches);
+        compactable.map_err(Invalid)?;
+    }
     drop(replica);
     if checked.has_transactional {
         let unverified = unverified_producer(inner, &produce.origin, acks, batches);

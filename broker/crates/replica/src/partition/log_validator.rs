@@ -133,13 +133,8 @@ impl LogValidator {
             return Ok(());
         }
         for batch in split_batches(payload).flatten() {
-            let gets_compressed = batch.compression() == Some(Compression::None)
-                && self.other_codec(&batch).is_some();
-            let limit = match gets_compressed {
-                true => log.max_compacted_decompressed_bytes(),
-                false => log.max_compacted_batch_bytes(),
-            };
             let bytes = batch.size_in_bytes();
+            let limit = self.max_compactable_bytes(log, &batch);
             if bytes > limit {
                 let message = format!(
                     "a batch of {bytes} bytes is larger than the {limit} that compaction can read: \
@@ -149,6 +144,18 @@ impl LogValidator {
             }
         }
         Ok(())
+    }
+
+    /// The limit for this batch, both as it is and decompressed.
+    pub(super) fn max_compactable_bytes(&self, log: &ShardLog, batch: &BatchView<'_>) -> usize {
+        /// A delete horizon replaces the base timestamp, which lengthens each record's two varints.
+        const GROWTH_PER_RECORD: usize = 10;
+        let stored_as = self.codec.map(|it| it.compression).or(batch.compression());
+        let limit = match stored_as {
+            Some(Compression::None) => log.max_compacted_batch_bytes(),
+            _ => log.max_compacted_decompressed_bytes(),
+        };
+        limit.saturating_sub(GROWTH_PER_RECORD.saturating_mul(batch.record_count() as usize))
     }
 
     /// Returns whether the batch needs a scan.

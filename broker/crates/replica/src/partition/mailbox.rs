@@ -71,6 +71,8 @@ pub enum Origin {
     Transaction(Box<TransactionContext>),
     /// The group coordinator, which also writes on behalf of verified transactional producers.
     Coordinator,
+    /// A coordinator's own records, which belong to no transaction.
+    CoordinatorLog,
     /// The batch is this marker.
     Marker(Box<Marker>),
     /// The batches are another cluster's. Only the partition's writer appends them.

@@ -332,6 +332,16 @@ impl Partition {
         )
     }
 
+    /// Like [`Partition::produce`], but the coordinator alone limits the size of its batches.
+    #[doc(hidden)]
+    pub fn produce_coordinator_records(&self, command: ProduceCommand) -> SubmittedProduce {
+        self.produce_batches(
+            command.map(Batches::Received),
+            Origin::CoordinatorLog,
+            ProduceProtocol::Native,
+        )
+    }
+
     /// Like [`Partition::produce`], but may include transactional batches on behalf of verified
     /// producers.
     #[doc(hidden)]

@@ -5,7 +5,9 @@ use corelog_log::ShardLog;
 use corelog_protocol::record::scan::{
     ScanError, ScanRules, ScannedRecord, scan_uncompressed, summarize,
 };
-use corelog_protocol::record::{BatchView, CompressionError, patch_max_timestamp, split_batches};
+use corelog_protocol::record::{
+    BATCH_HEADER_BYTES, BatchView, CompressionError, patch_max_timestamp, split_batches,
+};
 use corelog_protocol::{Compression, ErrorCode, Timestamp, TimestampType};
 use corelog_runtime::crc32c_append;
 use corelog_types::{ApiError, RecordRejection};
@@ -88,7 +90,8 @@ impl LogValidator {
                 self.check_uncompressed(&batch, now)?
             } else if self.decompresses(origin, &batch) {
                 let mut validator = RecordValidator::new(self, now);
-                let scan = log.scan_compressed(&batch, self.scan_rules(log, origin), |record| {
+                let rules = self.scan_rules(log, origin, &batch);
+                let scan = log.scan_compressed(&batch, rules, |record| {
                     validator.check(record);
                     validator.rejected.len() < MAX_RECORD_ERRORS
                 });
@@ -107,7 +110,7 @@ impl LogValidator {
         Ok(corrected)
     }
 
-    fn scan_rules(&self, log: &ShardLog, origin: AppendOrigin) -> ScanRules {
+    fn scan_rules(&self, log: &ShardLog, origin: AppendOrigin, batch: &BatchView<'_>) -> ScanRules {
         let mut rules = ScanRules {
             max_record_bytes: self.max_record_bytes,
             strict_framing: origin.validates_compressed(),
@@ -115,7 +118,8 @@ impl LogValidator {
         };
         if self.compacted {
             // Otherwise compaction could not read the batch.
-            rules.max_bytes = MAX_BUFFERED_BYTES.min(log.max_compacted_decompressed_bytes());
+            let limit = self.max_compactable_bytes(log, batch);
+            rules.max_bytes = MAX_BUFFERED_BYTES.min(limit.saturating_sub(BATCH_HEADER_BYTES));
             rules.utf8_header_keys = true;
         }
         rules

@@ -217,12 +217,14 @@ pub(super) fn unverified_producer(
     match origin {
         Origin::Transaction(context) => maybe_start_verification(inner, acks, batches, context),
         Origin::Coordinator => check_all_verified(inner, batches).map(|()| None),
-        Origin::Client | Origin::Forwarded | Origin::Marker(_) | Origin::Mirror(_) => {
-            Err(ApiError::new(
-                ErrorCode::InvalidTxnState,
-                "the batch belongs to a transaction, and its request names no transactional id",
-            ))
-        }
+        Origin::Client
+        | Origin::Forwarded
+        | Origin::CoordinatorLog
+        | Origin::Marker(_)
+        | Origin::Mirror(_) => Err(ApiError::new(
+            ErrorCode::InvalidTxnState,
+            "the batch belongs to a transaction, and its request names no transactional id",
+        )),
     }
 }
 

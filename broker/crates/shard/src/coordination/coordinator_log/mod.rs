@@ -100,7 +100,7 @@ impl<H: Deferred> CoordinatorWriter<H> {
         let held = std::mem::take(&mut self.held);
         let batch = self.batch.take();
         let append = batch.map(|batch| append_of(self.id, Some(self.epoch), batch));
-        let append = append.map(|append| self.partition.produce(append));
+        let append = append.map(|append| self.partition.produce_coordinator_records(append));
         async move {
             if let Some(append) = append
                 && let Err(rejection) = append.await.result

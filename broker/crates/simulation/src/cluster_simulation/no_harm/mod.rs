@@ -17,7 +17,7 @@
 //! traffic have no setting, so only the planner's own tests cover real hours.
 //!
 //! Not compared: clusters of two zones, brokers that join, full disks, and a second outage before a
-//! replaced zone has got its replicas back.
+//! replaced zone has got its replicas back. Nor is acks=all compared while a link is overloaded.
 
 mod canaries;
 mod changes;
