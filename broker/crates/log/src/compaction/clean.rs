@@ -14,6 +14,7 @@ use super::cleaned::Output;
 use super::error::CleanerError;
 use super::header_check::HeaderCheck;
 use super::last_batches::LastBatches;
+use super::limits::max_map_bytes;
 use super::offset_map::OffsetMap;
 use super::plan::{ClosedSegment, GroupLimits, groups};
 use super::rewrite::{Outcome, Round};
@@ -148,7 +149,7 @@ impl<'a> Job<'a> {
         let options = &self.compaction.resources.options.compaction;
         let offsets = u64::try_from(end.distance_from(self.first_dirty)).unwrap_or(0);
         let wanted = OffsetMap::bytes_for(offsets, options.map_load_factor);
-        let allowed = options.map_bytes.min(memory.compaction.budget() / 4);
+        let allowed = options.map_bytes.min(max_map_bytes(memory));
         let mut bytes = usize::try_from(wanted).unwrap_or(usize::MAX).min(allowed);
         // Prefer a smaller map to waiting for memory: it only costs more rounds.
         let charge = loop {
