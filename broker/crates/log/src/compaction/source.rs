@@ -56,10 +56,10 @@ impl<'a> SegmentReader<'a> {
     pub(super) async fn next(&mut self) -> Result<Option<BatchChunk>, CleanerError> {
         self.large = None;
         let position = self.position;
-        let left = self.segment.size() - position;
-        if left == 0 {
+        if position == self.segment.size() {
             return Ok(None);
         }
+        let left = self.left()?;
         let mut buffer = self.read(left).await?;
         let mut whole = whole_batches(&buffer);
         if whole == 0 {
@@ -78,14 +78,21 @@ impl<'a> SegmentReader<'a> {
         }))
     }
 
-    /// The next bytes, which may end within a batch. So a large batch takes no more memory. Some
-    /// bytes must be left.
+    /// The next bytes, which may end within a batch. So a large batch takes no more memory.
     pub(super) async fn next_bytes(&mut self) -> Result<ReadBuffer, CleanerError> {
-        let left = self.segment.size() - self.position;
+        let left = self.left()?;
         let buffer = self.read(left).await?;
         self.position += buffer.len() as u64;
         self.read_ahead(left - buffer.len() as u64);
         Ok(buffer)
+    }
+
+    /// The unread bytes. Fails if there are none, which a concurrent truncation can cause.
+    fn left(&self) -> Result<u64, CleanerError> {
+        match self.segment.size().saturating_sub(self.position) {
+            0 => Err(self.damaged("the segment ends before the bytes to read")),
+            left => Ok(left),
+        }
     }
 
     async fn read(&mut self, left: u64) -> Result<ReadBuffer, CleanerError> {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use corelog_runtime::sim::{self, Operation};
-use corelog_runtime::{BufferPool, now};
+use corelog_runtime::{BufferPool, now, timeout};
 
 use super::*;
 use crate::inspect::SegmentManifest;
@@ -252,6 +252,52 @@ fn a_deleted_partition_is_not_compacted_to_the_end() {
     let files = simulator.disk().files();
     let left = files.iter().find(|(path, _)| path.starts_with("data"));
     assert_eq!(left, None);
+}
+
+/// The first segment changes only at its end, so most of it is copied.
+#[test]
+fn a_truncation_at_any_moment_ends_the_compaction() {
+    for delay in (0..).map(|step| Duration::from_micros(250 * step)) {
+        let mut simulator = Simulator::new(6);
+        let disk = storage(&simulator);
+        let had_ended = simulator.run(async {
+            let mut options = small_options();
+            options.compaction.io_bytes = 4096;
+            let config = LogConfig {
+                segment_bytes: 64 << 10,
+                ..config()
+            };
+            let rig = start(disk, options, &[config]).await;
+            let log = &rig.logs[&0];
+            for number in 0..20_u8 {
+                let mut builder = BatchBuilder::new(Compression::None, 1024);
+                let (key, value) = ([number.min(12)], [7; 4000]);
+                let appended = builder.append(Timestamp::new(0), Some(&key), Some(&value), &[]);
+                appended.unwrap();
+                let (batch, end) = (builder.finish(None), log.log_end_offset());
+                log.append(&batch, end, EPOCH, None).await.unwrap();
+            }
+            synced(log).await;
+            rig.shard.checkpoint_now().await.unwrap();
+
+            let truncation = async {
+                sleep(delay).await;
+                let had_ended = rig.shard.stats().compactions > 0;
+                log.truncate(Offset::new(2)).await.unwrap();
+                had_ended
+            };
+            let compaction = timeout(Duration::from_secs(10), compact_once(&rig));
+            let (compacted, had_ended) = futures_util::future::join(compaction, truncation).await;
+            assert!(compacted.is_ok(), "it still runs, {delay:?}");
+            assert_eq!(rig.shard.stats().compaction_failures, 0, "{delay:?}");
+            assert_eq!(log.log_end_offset(), Offset::new(2), "{delay:?}");
+            had_ended
+        });
+        if had_ended {
+            break;
+        }
+        assert!(delay < Duration::from_secs(1), "nothing is compacted");
+    }
 }
 
 #[test]
