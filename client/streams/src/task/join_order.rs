@@ -105,7 +105,15 @@ fn admit_queue(
     times: RangeInclusive<i64>,
 ) -> Option<(usize, i64)> {
     let (time, mut until) = times.into_inner();
+    // A row that may be late goes first, even if its real time is after that of other records.
+    let skips_turn = time == NO_TIME;
     for (index, queue) in queues.iter().enumerate() {
+        if skips_turn
+            && index != first
+            && let Some(waiting) = queue.time()
+        {
+            environment.order.limit = environment.order.limit.min(waiting);
+        }
         let is_awaited = !(queue.is_in_cycle && queues[first].runs_ahead);
         let Some(awaited) = queue.awaited.as_ref().filter(|_| is_awaited) else {
             continue;
@@ -114,6 +122,9 @@ fn admit_queue(
         let before = clearance.map_or(NO_TIME, |it| it.cleared_before(queues, first));
         if time < before {
             until = until.min(before - 1);
+            if skips_turn {
+                environment.order.limit = environment.order.limit.min(before);
+            }
             continue;
         }
         let is_full = awaited.is_full && queue.bytes() > environment.settings.sort_bytes / 2;

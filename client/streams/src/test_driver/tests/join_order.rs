@@ -115,6 +115,21 @@ fn a_record_that_a_full_queue_has_passed_meets_the_row_of_its_time() {
     assert_eq!(join.process(99), "k=@5 k=10@15");
 }
 
+/// The last row counts as possibly late, so it goes before the waiting record.
+#[test]
+fn a_row_that_follows_an_early_row_of_its_time_keeps_the_history() {
+    const LATER: i64 = 1_000_000_000;
+    let mut join = Join::new("1");
+    join.push(ORDERS, 0, &[15]);
+    join.clear(ORDERS, i64::MAX, [0, 0]);
+    join.push(ROWS, 0, &[10, 20, LATER, LATER]);
+    join.driver.tasks[join.task].set_full(ROWS, true);
+    assert_eq!(join.process(3), "");
+    join.clear(ROWS, i64::MAX, [0, 0]);
+    assert_eq!(join.process(1), "");
+    assert_eq!(join.process(99), "k=10@15");
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
