@@ -71,7 +71,7 @@ impl<'a> SegmentReader<'a> {
             buffer = self.check(read, whole)?;
         }
         self.position += whole as u64;
-        self.read_ahead(left - whole as u64);
+        self.read_ahead();
         Ok(Some(BatchChunk {
             position,
             bytes: buffer.slice(0..whole),
@@ -80,10 +80,9 @@ impl<'a> SegmentReader<'a> {
 
     /// The next bytes, which may end within a batch. So a large batch takes no more memory.
     pub(super) async fn next_bytes(&mut self) -> Result<ReadBuffer, CleanerError> {
-        let left = self.left()?;
-        let buffer = self.read(left).await?;
+        let buffer = self.read(self.left()?).await?;
         self.position += buffer.len() as u64;
-        self.read_ahead(left - buffer.len() as u64);
+        self.read_ahead();
         Ok(buffer)
     }
 
@@ -135,7 +134,9 @@ impl<'a> SegmentReader<'a> {
         Ok(size)
     }
 
-    fn read_ahead(&mut self, left: u64) {
+    fn read_ahead(&mut self) {
+        // A truncation may have removed bytes that were already read.
+        let left = self.segment.size().saturating_sub(self.position);
         if left == 0 {
             return;
         }
