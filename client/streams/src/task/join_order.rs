@@ -87,11 +87,8 @@ pub(super) fn admit(
     first: usize,
     times: RangeInclusive<i64>,
 ) -> Option<(usize, i64)> {
-    let time = *times.start();
-    environment.order.limit = MAX_TIME;
     admit_queue(queues, environment, first, times).or_else(|| {
         let (ahead, times) = earliest(queues, |it| it.runs_ahead)?;
-        environment.order.limit = time;
         admit_queue(queues, environment, ahead, times)
     })
 }
@@ -105,38 +102,49 @@ fn admit_queue(
     times: RangeInclusive<i64>,
 ) -> Option<(usize, i64)> {
     let (time, mut until) = times.into_inner();
-    // A row that may be late goes first, even if its real time is after that of other records.
-    let skips_turn = time == NO_TIME;
-    for (index, queue) in queues.iter().enumerate() {
-        if skips_turn
-            && index != first
-            && let Some(waiting) = queue.time()
-        {
-            environment.order.limit = environment.order.limit.min(waiting);
-        }
-        let is_awaited = !(queue.is_in_cycle && queues[first].runs_ahead);
-        let Some(awaited) = queue.awaited.as_ref().filter(|_| is_awaited) else {
-            continue;
-        };
-        let clearance = awaited.clearance.as_ref();
-        let before = clearance.map_or(NO_TIME, |it| it.cleared_before(queues, first));
+    environment.order.limit = earliest_pending(queues, first, time);
+    for (index, awaited, before) in clearances(queues, first) {
         if time < before {
             until = until.min(before - 1);
-            if skips_turn {
-                environment.order.limit = environment.order.limit.min(before);
-            }
             continue;
         }
+        let queue = &queues[index];
         let is_full = awaited.is_full && queue.bytes() > environment.settings.sort_bytes / 2;
         let own_time = queue.time().filter(|_| is_full)?;
-        // What lags in a cycle is covered by that cycle's hold.
-        let limit = if queue.is_in_cycle { time } else { before };
-        environment.order.limit = environment.order.limit.min(limit);
         if awaited.role == JoinRole::Table && index != first {
             return Some((index, own_time));
         }
     }
     Some((first, until))
+}
+
+/// The earliest time that a record may have that is left or yet to be fetched, apart from those
+/// that follow in the queue `first`. Its next record has `time`.
+fn earliest_pending(queues: &[Queue], first: usize, time: i64) -> i64 {
+    let others = queues.iter().enumerate().filter(|it| it.0 != first);
+    let next = others.filter_map(|(_, queue)| queue.time());
+    // What lags in a cycle is covered by that cycle's hold.
+    let outside_cycles = queues.iter().filter(|queue| !queue.is_in_cycle);
+    let late = outside_cycles.filter_map(|queue| queue.sorted.as_ref()?.earliest_late());
+    let unfetched = clearances(queues, first).map(|(index, _, before)| {
+        before.max(if queues[index].is_in_cycle {
+            time
+        } else {
+            NO_TIME
+        })
+    });
+    next.chain(late).chain(unfetched).fold(MAX_TIME, i64::min)
+}
+
+/// The index of each queue that the queue `first` waits for, and the time before which it need not.
+fn clearances(queues: &[Queue], first: usize) -> impl Iterator<Item = (usize, &Awaited, i64)> {
+    queues.iter().enumerate().filter_map(move |(index, queue)| {
+        let is_exempt = queue.is_in_cycle && queues[first].runs_ahead;
+        let awaited = queue.awaited.as_ref().filter(|_| !is_exempt)?;
+        let clearance = awaited.clearance.as_ref();
+        let before = clearance.map_or(NO_TIME, |it| it.cleared_before(queues, first));
+        Some((index, awaited, before))
+    })
 }
 
 impl Clearance {

@@ -27,6 +27,8 @@ pub(super) struct Sorted {
     /// The offset behind the last record that was pushed.
     fetched: Offset,
     frontier: Frontier,
+    /// The earliest real time of the records that came after the frontier's time had passed them.
+    earliest_late: Option<i64>,
     /// Rows that come after their time has passed go before the records of all other sources.
     pub(super) is_table: bool,
 }
@@ -60,6 +62,7 @@ impl Sorted {
             dropped: 0,
             heads: BinaryHeap::new(),
             bytes: 0,
+            earliest_late: None,
             is_table: false,
             fetched: Offset::ZERO,
             frontier: frontier.unwrap_or(Frontier {
@@ -90,6 +93,9 @@ impl Sorted {
                 .map(|it| it.len())
                 .sum::<usize>();
             if offset >= position && !self.frontier.has_passed(time, offset) {
+                if time < self.earliest_late.unwrap_or(self.frontier.time) {
+                    self.earliest_late = Some(time);
+                }
                 records.push((time.max(self.frontier.time), offset, place));
             }
         }
@@ -125,6 +131,7 @@ impl Sorted {
         let (time, offset, place) = batch.records.pop()?;
         if time > self.frontier.time {
             (self.frontier.time, self.frontier.fetched) = (time, self.fetched);
+            self.earliest_late = None;
         }
         self.frontier.next = behind(offset);
         if let Some(&(time, offset, _)) = batch.records.last() {
@@ -147,6 +154,13 @@ impl Sorted {
         let head = self.heads.peek().filter(|_| !self.is_resuming())?;
         let may_be_late = self.is_table && head.0.0 == self.frontier.time;
         Some(if may_be_late { NO_TIME } else { head.0.0 })
+    }
+
+    /// If records are left that count as of the frontier's time, none is really earlier than this.
+    pub(super) fn earliest_late(&self) -> Option<i64> {
+        let head = self.heads.peek()?;
+        self.earliest_late
+            .filter(|_| head.0.0 == self.frontier.time)
     }
 
     /// No record that is left in the batches before `offset` is later.

@@ -10,6 +10,14 @@ use crate::test_driver::record::{RawRecord, batch_of};
 const ORDERS: usize = 0;
 const ROWS: usize = 1;
 
+/// A history expires in coarse steps, so times that shall expire are days apart.
+const DAY: i64 = 24 * 3_600_000;
+
+/// The output for a record of the day `joined` that meets the row of the day `row`.
+fn met(row: i64, joined: i64) -> String {
+    format!("k={}@{}", row * DAY, joined * DAY)
+}
+
 struct Join {
     driver: TestDriver,
     task: usize,
@@ -17,10 +25,15 @@ struct Join {
 
 impl Join {
     fn new(sort_bytes: &str) -> Self {
+        Self::with_table_topic(sort_bytes, "rows")
+    }
+
+    /// The sources are numbered in the order of their names.
+    fn with_table_topic(sort_bytes: &str, rows: &'static str) -> Self {
         let mut driver = driver_with(("repartition.sort.max.bytes", sort_bytes), |b| {
             let through =
                 |name| stream(b, name).repartition(Repartition::named(name).with_codec(Text));
-            let rows = through("rows").to_table("table");
+            let rows = through(rows).to_table("table");
             through("orders")
                 .left_join_table(&rows, |_, _, row| row.cloned().unwrap_or_default())
                 .to("out", Text);
@@ -118,16 +131,47 @@ fn a_record_that_a_full_queue_has_passed_meets_the_row_of_its_time() {
 /// The last row counts as possibly late, so it goes before the waiting record.
 #[test]
 fn a_row_that_follows_an_early_row_of_its_time_keeps_the_history() {
-    const LATER: i64 = 1_000_000_000;
     let mut join = Join::new("1");
     join.push(ORDERS, 0, &[15]);
     join.clear(ORDERS, i64::MAX, [0, 0]);
-    join.push(ROWS, 0, &[10, 20, LATER, LATER]);
+    join.push(ROWS, 0, &[10, 20, 30 * DAY, 30 * DAY]);
     join.driver.tasks[join.task].set_full(ROWS, true);
     assert_eq!(join.process(3), "");
     join.clear(ROWS, i64::MAX, [0, 0]);
     assert_eq!(join.process(1), "");
     assert_eq!(join.process(99), "k=10@15");
+}
+
+#[test]
+fn a_late_record_keeps_the_history_for_an_earlier_one_behind_it() {
+    let mut join = Join::new("1");
+    join.push(ROWS, 0, &[10 * DAY, 20 * DAY, 22 * DAY]);
+    join.clear(ROWS, i64::MAX, [0, 0]);
+    join.push(ORDERS, 0, &[25 * DAY]);
+    join.driver.tasks[join.task].set_full(ORDERS, true);
+    assert_eq!(join.process(99), met(22, 25));
+    join.push(ORDERS, 1, &[24 * DAY, 15 * DAY]);
+    join.clear(ORDERS, i64::MAX, [0, 0]);
+    assert_eq!(join.process(1), met(22, 24));
+    assert_eq!(join.process(1), met(10, 15));
+}
+
+#[test]
+fn an_early_row_keeps_the_history_for_a_stream_whose_writers_lag() {
+    let (mut join, rows, orders) = (Join::with_table_topic("1", "items"), 0, 1);
+    join.push(rows, 0, &[DAY, 5 * DAY, 10 * DAY, 20 * DAY]);
+    join.clear(rows, 12 * DAY, [0, 0]);
+    join.push(orders, 0, &[15 * DAY]);
+    join.clear(orders, 2 * DAY, [0, 0]);
+    for source in [rows, orders] {
+        join.driver.tasks[join.task].set_full(source, true);
+    }
+    assert_eq!(join.process(99), "");
+    join.push(orders, 1, &[3 * DAY]);
+    for source in [rows, orders] {
+        join.clear(source, i64::MAX, [0, 0]);
+    }
+    assert_eq!(join.process(99), [met(1, 3), met(10, 15)].join(" "));
 }
 
 proptest! {
