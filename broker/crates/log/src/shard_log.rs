@@ -423,6 +423,12 @@ impl ShardLog {
         fetch_memory.is_awaited() || memory.blocks_a_waiter(held + memory.compaction.in_share())
     }
 
+    /// Whether an append or a read cannot get its memory while `held` bytes of the pool stay pinned.
+    #[doc(hidden)]
+    pub fn blocks_a_waiter(&self, held: usize) -> bool {
+        self.resources().memory.blocks_a_waiter(held)
+    }
+
     /// While appends are waiting for memory, the disk or the journal: a counter that changes
     /// whenever they make progress.
     #[doc(hidden)]

@@ -151,10 +151,9 @@ impl FollowerConnection {
                 .metrics()
                 .replication_frames
                 .increment();
-            match self.pacer.as_ref().filter(|_| frame.bytes() > 0) {
-                // Boxed, so that it does not enlarge the future of every stream.
-                Some(pacer) => Box::pin(pacer.send(&mut writer, &frame)).await?,
-                None => writer.send(frame.metadata(), frame.payload()).await?,
+            match frame.oversized_bytes() {
+                Some(held) => Box::pin(self.send_oversized(&mut writer, &frame, held)).await?,
+                None => self.send(&mut writer, &frame).await?,
             }
             let was_full = frame.is_full();
             frame.release();
@@ -164,5 +163,31 @@ impl FollowerConnection {
                 yield_now().await;
             }
         }
+    }
+
+    async fn send(&self, writer: &mut StreamWriter, frame: &Frame) -> Result<(), StreamError> {
+        match self.pacer.as_ref().filter(|_| frame.bytes() > 0) {
+            // Boxed, so that it does not enlarge the future of every stream.
+            Some(pacer) => Ok(Box::pin(pacer.send(writer, frame)).await?),
+            None => Ok(writer.send(frame.metadata(), frame.payload()).await?),
+        }
+    }
+
+    /// Fails if the follower stops reading while an append needs the frame's `held` bytes. The idle
+    /// timeout would come after this broker has been demoted for that append's wait.
+    async fn send_oversized(
+        &self,
+        writer: &mut StreamWriter,
+        frame: &Frame,
+        held: usize,
+    ) -> Result<(), StreamError> {
+        let log = &self.leading.context.parts.log;
+        // A blocked read matters only if appends wait behind it.
+        let stall = writer.stall(|| log.blocks_a_waiter(held) && log.append_progress().is_some());
+        let stalled = async {
+            stall.await;
+            Err(StreamError::Stalled)
+        };
+        first_of(self.send(writer, frame), stalled).await
     }
 }

@@ -32,6 +32,8 @@ pub(super) enum StreamError {
     Unreadable,
     #[error("the leader has sent more bytes than the follower's flow control allowed")]
     CreditExceeded,
+    #[error("the follower has stopped reading a large batch, whose memory other partitions need")]
+    Stalled,
     #[error("the replication stream is not needed any more")]
     Retired,
 }

@@ -46,6 +46,11 @@ impl Frame {
             || self.held_bytes >= HELD_BYTES
     }
 
+    /// The memory that it pins, if it has a batch that is larger than a full frame.
+    pub(in crate::replication) fn oversized_bytes(&self) -> Option<usize> {
+        (self.bytes > HELD_BYTES).then_some(self.held_bytes)
+    }
+
     /// Whether it has batches of a copy that must not yield to the network.
     pub(in crate::replication) fn is_urgent(&self) -> bool {
         self.is_urgent

@@ -6,6 +6,7 @@ use corelog_protocol::PartitionIndex;
 
 use super::super::cluster::Cluster;
 use super::super::load::Load;
+use super::super::plan::id_of;
 use super::super::progress::{LastingFault, Producers};
 use super::super::random::pause;
 
@@ -35,6 +36,29 @@ pub(super) async fn large_batches_come_from_several_leaders(cluster: &Rc<Cluster
         ..SMALL
     };
     Producers::start(cluster, load).await.must_progress().await;
+}
+
+/// The unsent batch pins memory that its leader needs for the batch of another partition.
+pub(super) async fn a_follower_stops_reading_a_large_batch(cluster: &Rc<Cluster>) {
+    let load = Load {
+        value_bytes: Load::largest_value(&cluster.plan),
+        ..SMALL
+    };
+    let mut producers = Producers::start(cluster, load).await;
+    let follower = (cluster.model().metadata.controller().unwrap() + 1) % 3;
+    let topic = producers.topic;
+    let state = |index| cluster.state((topic, PartitionIndex::new(index))).unwrap();
+    let before = [0, 1, 2].map(|index| (index, state(index)));
+    for other in cluster.nodes().filter(|it| *it != follower) {
+        LastingFault::CannotHear(other).begin(cluster, follower);
+    }
+    producers.must_progress().await;
+    for (index, before) in before {
+        let after = state(index);
+        if before.leader != Some(id_of(follower)) && after.leader_epoch != before.leader_epoch {
+            cluster.fail(format!("a healthy leader was replaced: {after:?}"));
+        }
+    }
 }
 
 /// Together the requests are larger than the memory of the leader.
