@@ -103,6 +103,10 @@ fn admit_queue(
 ) -> Option<(usize, i64)> {
     let (time, mut until) = times.into_inner();
     environment.order.limit = earliest_pending(queues, first, time);
+    // The records behind the late ones get a limit of their own.
+    if queues[first].earliest_late().is_some() {
+        until = time;
+    }
     for (index, awaited, before) in clearances(queues, first) {
         if time < before {
             until = until.min(before - 1);
@@ -125,7 +129,7 @@ fn earliest_pending(queues: &[Queue], first: usize, time: i64) -> i64 {
     let next = others.filter_map(|(_, queue)| queue.time());
     // What lags in a cycle is covered by that cycle's hold.
     let outside_cycles = queues.iter().filter(|queue| !queue.is_in_cycle);
-    let late = outside_cycles.filter_map(|queue| queue.sorted.as_ref()?.earliest_late());
+    let late = outside_cycles.filter_map(Queue::earliest_late);
     let unfetched = clearances(queues, first).map(|(index, _, before)| {
         before.max(if queues[index].is_in_cycle {
             time

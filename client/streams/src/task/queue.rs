@@ -147,6 +147,10 @@ impl Queue {
         }
     }
 
+    pub(super) fn earliest_late(&self) -> Option<i64> {
+        self.sorted.as_ref()?.earliest_late()
+    }
+
     pub(super) fn is_exhausted(&self) -> bool {
         self.caught_up && self.next_offset().is_none()
     }

@@ -174,6 +174,20 @@ fn an_early_row_keeps_the_history_for_a_stream_whose_writers_lag() {
     assert_eq!(join.process(99), [met(1, 3), met(10, 15)].join(" "));
 }
 
+#[test]
+fn a_late_record_does_not_hold_stream_time_once_it_is_processed() {
+    let mut join = Join::new("1000000");
+    for source in [ORDERS, ROWS] {
+        join.clear(source, 50, [0, 0]);
+    }
+    join.push(ORDERS, 0, &[10]);
+    assert_eq!(join.process(1), "k=@10");
+    join.push(ORDERS, 1, &[5, 20]);
+    assert_eq!(join.process(2), "k=@5 k=@20");
+    let time = join.driver.tasks[join.task].stream_time();
+    assert_eq!(time.map(|it| it.get()), Some(20));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
