@@ -22,7 +22,8 @@ use super::replica::{Appended, DuplicateProduce, RoleGeneration};
 use super::reply::ProduceTicket;
 use super::request::{ProduceCommand, Produced};
 use super::task::with_completions;
-use super::verification::{check_unknown_producer, unverified_producer};
+use super::unknown_producers::{FirstBatch, check_unknown_producer, record_refusal};
+use super::verification::unverified_producer;
 use super::{
     PartitionCompletions, PartitionInner, SLOW_IO_INTERVAL, reject_failed, send_completions,
 };
@@ -102,6 +103,10 @@ pub(super) fn append(
         let appended = inner
             .log
             .try_append(&command.batches, epoch, checked.append_time, now_ms);
+        if let Err(error) = &appended {
+            let first = FirstBatch::of(&command.batches);
+            record_refusal(inner, first, reject_append(error).code);
+        }
         if !matches!(appended, Ok(false)) {
             record_append(
                 inner,
@@ -192,7 +197,11 @@ fn reject_or_park(
     why: NotAdmitted,
 ) {
     match why {
-        NotAdmitted::Invalid(rejection) => reject_invalid(inner, produce.reply, rejection),
+        NotAdmitted::Invalid(rejection) => {
+            let first = FirstBatch::of(&produce.command.batches);
+            record_refusal(inner, first, rejection.code);
+            reject_invalid(inner, produce.reply, rejection);
+        }
         NotAdmitted::OutOfOrder(rejection) => {
             let is_kafka = matches!(produce.protocol, ProduceProtocol::Kafka { .. });
             match inner.last_refusal.explain(&rejection).filter(|_| is_kafka) {
@@ -255,6 +264,7 @@ pub(super) async fn finish_append(inner: &Rc<PartitionInner>, waiting: WaitingAp
             return respond_to_retry(inner, &command, original, is_transactional, reply);
         }
     };
+    let first = FirstBatch::of(&batches);
     let _rewriting;
     if checked.needs_scan || checked.needs_recompression {
         let preparation = Preparation {
@@ -268,7 +278,10 @@ pub(super) async fn finish_append(inner: &Rc<PartitionInner>, waiting: WaitingAp
         // Boxed, so that this path does not enlarge the future.
         (_rewriting, batches) = match Box::pin(preparation.run(&checked, batches)).await {
             Ok(prepared) => prepared,
-            Err(rejection) => return reject_invalid(inner, reply, rejection),
+            Err(rejection) => {
+                record_refusal(inner, first, rejection.code);
+                return reject_invalid(inner, reply, rejection);
+            }
         };
     }
     let base_offset = inner.log.log_end_offset();
@@ -322,6 +335,9 @@ pub(super) async fn finish_append(inner: &Rc<PartitionInner>, waiting: WaitingAp
             }
         },
     };
+    if let Err(error) = &appended {
+        record_refusal(inner, first, reject_append(error).code);
+    }
     match (inner.deposed_since(role_generation), reply) {
         (None, reply) => record_append(inner, &attempt, &checked, appended, reply),
         (Some(rejection), Some(reply)) => inner.reject(reply, rejection),

@@ -42,16 +42,11 @@ impl LastRefusal {
         }
     }
 
-    /// Its error, unless it is too old to have caused a gap.
-    pub(super) fn recent(&self) -> Option<ErrorCode> {
-        let (at, code) = self.0.get()?;
-        (at.elapsed() < PIPELINE_TIME).then_some(code)
-    }
-
     /// The error to send instead of `rejection`, if a refusal may have caused that.
     pub(super) fn explain(&self, rejection: &ApiError) -> Option<ApiError> {
+        let (at, code) = self.0.get()?;
         let is_gap = rejection.code == ErrorCode::OutOfOrderSequenceNumber;
-        self.recent().filter(|_| is_gap).map(|code| {
+        (is_gap && at.elapsed() < PIPELINE_TIME).then(|| {
             let reason = "an earlier batch of this partition was not appended: send both again";
             ApiError::new(code, reason)
         })

@@ -9,7 +9,7 @@
 //!
 //! | modules | purpose |
 //! |---|---|
-//! | `appending`, `log_validator`, `record_validator`, `producers`, `last_refusal` | Produce: validation and deduplication |
+//! | `appending`, `log_validator`, `record_validator`, `producers`, `unknown_producers`, `last_refusal` | Produce: validation and deduplication |
 //! | `verification`, `transactions` | transaction verification |
 //! | `mirroring`, `mirror_batches` | MirrorAppend: another cluster's batches |
 //! | `reversal` | truncation when a topic becomes a mirror |
@@ -80,6 +80,7 @@ mod tests;
 mod tiering;
 mod transactions;
 mod unclean_truncation;
+mod unknown_producers;
 mod verification;
 mod waits;
 

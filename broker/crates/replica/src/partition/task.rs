@@ -18,6 +18,7 @@ use super::following::run_follower_command;
 use super::mailbox::{Origin, ParkedFor, QueuedFollowerCommand, QueuedProduce};
 use super::reply::ProduceTicket;
 use super::request::Outcome;
+use super::unknown_producers::{FirstBatch, record_refusal};
 use super::{PartitionCompletions, PartitionInner, send_completions};
 
 /// Bytes appended before yielding to the shard's other tasks.
@@ -228,6 +229,10 @@ impl PartitionInner {
         let offsets = Some(self.replica.borrow().offsets());
         for produce in self.mailbox.take_expired(now) {
             self.last_refusal.record(ErrorCode::RequestTimedOut);
+            if matches!(produce.origin, Origin::Client) {
+                let first = FirstBatch::of(&produce.command.batches);
+                record_refusal(self, first, ErrorCode::RequestTimedOut);
+            }
             let outcome = Outcome::rejected(not_appended_in_time(), offsets);
             produce.reply.complete(outcome);
         }

@@ -228,48 +228,6 @@ pub(super) fn unverified_producer(
     }
 }
 
-/// Checks a non-transactional produce from a producer that the log does not know.
-///
-/// Such a producer may start at a non-zero sequence, but only on a retry. Its previous batch may
-/// have been rejected just before this replica became leader, and could then never be appended
-/// (KAFKA-15591); producers retry in order. With one replica, the same risk follows this leader's
-/// own refusal. Requiring sequence zero would be fatal to producers whose state has expired or whose
-/// topic was recreated.
-pub(super) fn check_unknown_producer(
-    inner: &PartitionInner,
-    batches: &[u8],
-) -> Result<(), ApiError> {
-    if inner.replica.borrow().is_single_replica() && inner.last_refusal.recent().is_none() {
-        return Ok(());
-    }
-    let first = split_batches(batches).flatten().next();
-    let stamp =
-        first.and_then(|it| Some((it.producer_id()?, it.producer_epoch()?, it.base_sequence()?)));
-    let Some((id, epoch, sequence)) = stamp else {
-        return Ok(());
-    };
-    if inner.log.with_producers(|all| all.get(id).is_some()) {
-        return Ok(());
-    }
-    let producer = ProducerIdAndEpoch { id, epoch };
-    let checked = inner
-        .verifications
-        .borrow_mut()
-        .check_first_sequence(producer, sequence);
-    checked.map_err(|lowest| {
-        let code = match lowest == sequence {
-            // Clients retry this error without refreshing their metadata.
-            true => ErrorCode::NotEnoughReplicas,
-            false => ErrorCode::OutOfOrderSequenceNumber,
-        };
-        let reason = format!(
-            "this partition does not know {producer}: send the batch at sequence {lowest} again, after any \
-             earlier one that is not acknowledged"
-        );
-        ApiError::new(code, reason)
-    })
-}
-
 /// Returns the producer whose verification this produce must wait for, if any, and starts that
 /// verification.
 fn maybe_start_verification(

@@ -20,18 +20,23 @@ use crate::partition::{
 
 /// A batch of producer 5 at this epoch and sequence.
 fn stamped(epoch: i16, sequence: i32, records: i32, value_bytes: usize) -> Bytes {
+    let stamp = ProducerStamp {
+        id: ProducerId::new(5),
+        epoch: ProducerEpoch::new(epoch),
+        base_sequence: Sequence::new(sequence),
+        transactional: false,
+    };
+    batch_of(Some(stamp), records, value_bytes)
+}
+
+fn batch_of(stamp: Option<ProducerStamp>, records: i32, value_bytes: usize) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None, 1024);
     let value = vec![b'x'; value_bytes];
     for _ in 0..records {
         let timestamp = Timestamp::new(corelog_runtime::unix_millis());
         builder.append(timestamp, None, Some(&value), &[]).unwrap();
     }
-    builder.finish(Some(ProducerStamp {
-        id: ProducerId::new(5),
-        epoch: ProducerEpoch::new(epoch),
-        base_sequence: Sequence::new(sequence),
-        transactional: false,
-    }))
+    builder.finish(stamp)
 }
 
 fn retriable(sequence: i32, records: i32) -> ProduceCommand {
@@ -127,16 +132,55 @@ fn a_batch_behind_one_that_timed_out_times_out_too_after_a_long_stall() {
 fn a_new_producers_second_batch_does_not_overtake_its_refused_first() {
     simulate("sync", |rig| async move {
         let send = |command| produce_through_kafka(&rig, command);
-        let late = ProduceCommand {
-            deadline: now(),
-            ..retriable(0, 1)
-        };
-        sleep(Duration::from_millis(1)).await;
-        assert_eq!(send(late).await.error_code(), ErrorCode::RequestTimedOut);
-        assert!(send(retriable(1, 1)).await.error_code().is_retriable());
+        for _ in 0..2 {
+            let late = ProduceCommand {
+                deadline: now(),
+                ..retriable(0, 1)
+            };
+            sleep(Duration::from_millis(1)).await;
+            assert_eq!(send(late).await.error_code(), ErrorCode::RequestTimedOut);
+            assert!(send(retriable(1, 1)).await.error_code().is_retriable());
+        }
         assert_eq!(offsets(&send(retriable(0, 1)).await), (0, 0));
         assert_eq!(offsets(&send(retriable(1, 1)).await), (1, 1));
     });
+}
+
+/// The first batch is refused in the log, or in the mailbox behind another producer's.
+#[test]
+fn a_new_producers_second_batch_does_not_overtake_however_late_it_comes() {
+    for is_queued in [false, true] {
+        simulate("memory", |rig| async move {
+            let send = |batch| {
+                let command = ProduceCommand {
+                    deadline: now() + Duration::from_secs(1),
+                    ..produce_bytes(batch)
+                };
+                produce_through_kafka(&rig, command)
+            };
+            let other = || send(batch_of(None, 1, 100_000));
+            match is_queued {
+                true => rig.disk.stall(),
+                false => rig.disk.leave_room(Some(0)),
+            }
+            while other().await.result.is_ok() {}
+            let ahead = is_queued.then(other);
+            let first = send(stamped(0, 0, 1, 100_000)).await;
+            assert!(first.error_code().is_retriable());
+            drop(ahead);
+            rig.disk.resume();
+            rig.disk.leave_room(None);
+            sleep(Duration::from_secs(60)).await;
+
+            let end = log_end(&rig);
+            let second = send(stamped(0, 1, 1, 10)).await;
+            assert_eq!(second.error_code(), ErrorCode::OutOfOrderSequenceNumber);
+            for sequence in [0, 1] {
+                let outcome = send(stamped(0, sequence, 1, 10)).await;
+                assert_eq!(offsets(&outcome).0, end + i64::from(sequence));
+            }
+        });
+    }
 }
 
 #[test]

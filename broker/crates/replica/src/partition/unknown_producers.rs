@@ -1,0 +1,82 @@
+//! Keeps the order of an idempotent producer's batches until the log knows that producer.
+//!
+//! The log accepts any first sequence: requiring zero would be fatal to producers whose state has
+//! expired or whose topic was recreated. But if the first batch were refused and the second
+//! appended, the first never could be (KAFKA-15591).
+
+use corelog_protocol::record::split_batches;
+use corelog_protocol::{ErrorCode, Sequence};
+use corelog_types::{ApiError, ProducerIdAndEpoch};
+
+use super::PartitionInner;
+
+/// The first batch of a produce that is idempotent and belongs to no transaction.
+#[derive(Clone, Copy)]
+pub(super) struct FirstBatch {
+    producer: ProducerIdAndEpoch,
+    sequence: Sequence,
+}
+
+impl FirstBatch {
+    pub(super) fn of(batches: &[u8]) -> Option<Self> {
+        let first = split_batches(batches).next()?.ok();
+        let first = first.filter(|it| !it.is_transactional())?;
+        Some(Self {
+            producer: ProducerIdAndEpoch {
+                id: first.producer_id()?,
+                epoch: first.producer_epoch()?,
+            },
+            sequence: first.base_sequence()?,
+        })
+    }
+
+    fn is_producer_known(self, inner: &PartitionInner) -> bool {
+        let id = self.producer.id;
+        inner.log.with_producers(|all| all.get(id).is_some())
+    }
+}
+
+/// If the producer will send the refused batch again, its later batches must wait for it.
+#[cold]
+pub(super) fn record_refusal(inner: &PartitionInner, first: Option<FirstBatch>, code: ErrorCode) {
+    if let Some(first) = first.filter(|it| code.is_retriable() && !it.is_producer_known(inner)) {
+        let mut states = inner.verifications.borrow_mut();
+        states.record_sequence(first.producer, first.sequence);
+    }
+}
+
+/// Checks that no refused batch of an unknown producer precedes these.
+///
+/// A previous leader may have refused one. So with several replicas, an unknown producer may start
+/// above sequence zero only on a retry: producers retry in order.
+pub(super) fn check_unknown_producer(
+    inner: &PartitionInner,
+    batches: &[u8],
+) -> Result<(), ApiError> {
+    let is_single_replica = inner.replica.borrow().is_single_replica();
+    let mut states = inner.verifications.borrow_mut();
+    if is_single_replica && !states.has_unknown_producers() {
+        return Ok(());
+    }
+    let Some(first @ FirstBatch { producer, sequence }) = FirstBatch::of(batches) else {
+        return Ok(());
+    };
+    if first.is_producer_known(inner) {
+        // A batch may have timed out behind the one that made its producer known.
+        states.forget_unknown_producer(producer);
+        return Ok(());
+    }
+    let checked = states.check_first_sequence(producer, sequence, !is_single_replica);
+    checked.map_err(|lowest| {
+        let code = match lowest == sequence {
+            // Clients retry this error without refreshing their metadata.
+            true => ErrorCode::NotEnoughReplicas,
+            false => ErrorCode::OutOfOrderSequenceNumber,
+        };
+        let reason = format!(
+            "this partition does not know {producer}: send the batch at sequence {lowest} again, after any \
+             earlier one that is not acknowledged"
+        );
+        ApiError::new(code, reason)
+    })
+}
