@@ -22,7 +22,9 @@ use super::replica::{Appended, DuplicateProduce, RoleGeneration};
 use super::reply::ProduceTicket;
 use super::request::{ProduceCommand, Produced};
 use super::task::with_completions;
-use super::unknown_producers::{FirstBatch, check_unknown_producer, record_refusal};
+use super::unknown_producers::{
+    FirstBatch, check_unknown_producer, forget_if_known, record_refusal,
+};
 use super::verification::unverified_producer;
 use super::{
     PartitionCompletions, PartitionInner, SLOW_IO_INTERVAL, reject_failed, send_completions,
@@ -335,6 +337,7 @@ pub(super) async fn finish_append(inner: &Rc<PartitionInner>, waiting: WaitingAp
             }
         },
     };
+    forget_if_known(inner, first);
     if let Err(error) = &appended {
         record_refusal(inner, first, reject_append(error).code);
     }

@@ -36,6 +36,7 @@ use super::in_sync::IsrTracker;
 use super::lease_probes::SharedLeaseProbes;
 use super::replica::RoleGeneration;
 use super::request::{ListOffsetsCommand, ListOffsetsOutcome, OffsetSpec};
+use super::unknown_producers::refuse;
 use super::{Partition, PartitionCompletions, PartitionInner, send_completions};
 
 /// Long enough to outlast a lease when one clock runs 5 % slow and the other 5 % fast.
@@ -252,7 +253,7 @@ impl PartitionInner {
             if self.is_writing.get() {
                 // An append that hangs on the disk would hold these until their timeout.
                 for produce in self.mailbox.take_all() {
-                    self.reject(produce.reply, rejection.clone());
+                    refuse(self, produce, rejection.clone());
                 }
             }
         }

@@ -438,19 +438,19 @@ impl Partition {
         if let Err(rejection) = self.inner.check_accepts_produces() {
             return self.inner.reject(reply, rejection);
         }
-        // An append checks this too, but the one in progress may hang on the disk.
-        if self.inner.is_writing.get()
-            && let Err(rejection) = self.inner.check_not_deposed()
-        {
-            return self.inner.reject(reply, rejection);
-        }
-        self.inner.metrics.produce_requests.add(1);
         let produce = QueuedProduce {
             command,
             reply,
             origin,
             protocol,
         };
+        // An append checks this too, but the one in progress may hang on the disk.
+        if self.inner.is_writing.get()
+            && let Err(rejection) = self.inner.check_not_deposed()
+        {
+            return unknown_producers::refuse(&self.inner, produce, rejection);
+        }
+        self.inner.metrics.produce_requests.add(1);
         self.inner.append_or_enqueue(produce, may_append);
     }
 

@@ -8,7 +8,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use corelog_protocol::{Acks, ErrorCode};
+use corelog_protocol::Acks;
 use corelog_runtime::{Instant, Task, TurnHook, now, sleep_until, spawn, spawn_unboxed, yield_now};
 use corelog_types::ApiError;
 
@@ -17,8 +17,7 @@ use super::batches::BatchesRef;
 use super::following::run_follower_command;
 use super::mailbox::{Origin, ParkedFor, QueuedFollowerCommand, QueuedProduce};
 use super::reply::ProduceTicket;
-use super::request::Outcome;
-use super::unknown_producers::{FirstBatch, record_refusal};
+use super::unknown_producers::refuse;
 use super::{PartitionCompletions, PartitionInner, send_completions};
 
 /// Bytes appended before yielding to the shard's other tasks.
@@ -226,15 +225,8 @@ impl PartitionInner {
     fn expire(&self) {
         let now = now();
         with_completions(|it| self.replica.borrow_mut().expire(now, it));
-        let offsets = Some(self.replica.borrow().offsets());
         for produce in self.mailbox.take_expired(now) {
-            self.last_refusal.record(ErrorCode::RequestTimedOut);
-            if matches!(produce.origin, Origin::Client) {
-                let first = FirstBatch::of(&produce.command.batches);
-                record_refusal(self, first, ErrorCode::RequestTimedOut);
-            }
-            let outcome = Outcome::rejected(not_appended_in_time(), offsets);
-            produce.reply.complete(outcome);
+            refuse(self, produce, not_appended_in_time());
         }
         self.resume();
     }
@@ -311,7 +303,7 @@ async fn append_queued(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
     if produce.command.acks != Acks::All
         && let Err(rejection) = inner.wait_for_lease().await
     {
-        return inner.reject(produce.reply, rejection);
+        return refuse(inner, produce, rejection);
     }
     if let Some(waiting) = append(inner, produce.map(BatchesRef::Owned)) {
         finish_append(inner, waiting).await;

@@ -101,10 +101,6 @@ impl<W> VerificationStates<W> {
         lowest
     }
 
-    pub(super) fn has_unknown_producers(&self) -> bool {
-        !self.unknown_producers.is_empty()
-    }
-
     pub(super) fn forget_unknown_producer(
         &mut self,
         producer: ProducerIdAndEpoch,
@@ -118,21 +114,18 @@ impl<W> VerificationStates<W> {
             .map(|(_, lowest)| lowest)
     }
 
-    /// Checks the first sequence of an unknown non-transactional producer. It must be the lowest
-    /// seen from it, and if `needs_retry`, zero or seen before. The error holds the lowest so far.
+    /// Checks the first sequence of an unknown non-transactional producer. It must be zero, or the
+    /// lowest sequence seen from it before. The error holds the lowest sequence so far.
     pub(super) fn check_first_sequence(
         &mut self,
         producer: ProducerIdAndEpoch,
         sequence: Sequence,
-        needs_retry: bool,
     ) -> Result<(), Sequence> {
-        let seen = self.forget_unknown_producer(producer);
-        let lowest = seen.map_or(sequence, |it| it.min(sequence));
-        let is_settled = !needs_retry || sequence == Sequence::ZERO || seen == Some(sequence);
-        match sequence == lowest && is_settled {
-            true => Ok(()),
-            false => Err(self.record_sequence(producer, lowest)),
+        if sequence != Sequence::ZERO && !self.unknown_producers.contains(&(producer, sequence)) {
+            return Err(self.record_sequence(producer, sequence));
         }
+        self.forget_unknown_producer(producer);
+        Ok(())
     }
 
     /// Applies the coordinator's response and returns the waiters, or `None` if the verification
@@ -207,7 +200,7 @@ mod tests {
         for expected in [Err(fifth), Ok(())] {
             for id in [1, 2] {
                 assert_eq!(
-                    verifications.check_first_sequence(producer(id, 0), fifth, true),
+                    verifications.check_first_sequence(producer(id, 0), fifth),
                     expected
                 );
             }

@@ -4,11 +4,14 @@
 //! expired or whose topic was recreated. But if the first batch were refused and the second
 //! appended, the first never could be (KAFKA-15591).
 
+use std::ops::Deref;
+
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{ErrorCode, Sequence};
 use corelog_types::{ApiError, ProducerIdAndEpoch};
 
 use super::PartitionInner;
+use super::mailbox::{Origin, QueuedProduce};
 
 /// The first batch of a produce that is idempotent and belongs to no transaction.
 #[derive(Clone, Copy)]
@@ -45,28 +48,41 @@ pub(super) fn record_refusal(inner: &PartitionInner, first: Option<FirstBatch>, 
     }
 }
 
+/// Refuses a produce that has not reached the log.
+#[cold]
+pub(super) fn refuse<B: Deref<Target = [u8]>>(
+    inner: &PartitionInner,
+    produce: QueuedProduce<B>,
+    rejection: ApiError,
+) {
+    if matches!(produce.origin, Origin::Client) {
+        let first = FirstBatch::of(&produce.command.batches);
+        record_refusal(inner, first, rejection.code);
+    }
+    inner.reject(produce.reply, rejection);
+}
+
+/// Follows an append that has waited. Later batches may have been refused meanwhile.
+pub(super) fn forget_if_known(inner: &PartitionInner, first: Option<FirstBatch>) {
+    if let Some(first) = first.filter(|it| it.is_producer_known(inner)) {
+        let mut states = inner.verifications.borrow_mut();
+        states.forget_unknown_producer(first.producer);
+    }
+}
+
 /// Checks that no refused batch of an unknown producer precedes these.
 ///
-/// A previous leader may have refused one. So with several replicas, an unknown producer may start
+/// A batch may have been refused before this replica became leader. So an unknown producer may start
 /// above sequence zero only on a retry: producers retry in order.
 pub(super) fn check_unknown_producer(
     inner: &PartitionInner,
     batches: &[u8],
 ) -> Result<(), ApiError> {
-    let is_single_replica = inner.replica.borrow().is_single_replica();
-    let mut states = inner.verifications.borrow_mut();
-    if is_single_replica && !states.has_unknown_producers() {
-        return Ok(());
-    }
-    let Some(first @ FirstBatch { producer, sequence }) = FirstBatch::of(batches) else {
+    let unknown = FirstBatch::of(batches).filter(|it| !it.is_producer_known(inner));
+    let Some(FirstBatch { producer, sequence }) = unknown else {
         return Ok(());
     };
-    if first.is_producer_known(inner) {
-        // A batch may have timed out behind the one that made its producer known.
-        states.forget_unknown_producer(producer);
-        return Ok(());
-    }
-    let checked = states.check_first_sequence(producer, sequence, !is_single_replica);
+    let checked = (inner.verifications.borrow_mut()).check_first_sequence(producer, sequence);
     checked.map_err(|lowest| {
         let code = match lowest == sequence {
             // Clients retry this error without refreshing their metadata.

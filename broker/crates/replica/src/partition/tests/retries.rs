@@ -146,6 +146,16 @@ fn a_new_producers_second_batch_does_not_overtake_its_refused_first() {
     });
 }
 
+/// The first batch was refused before the only replica became leader.
+#[test]
+fn an_unknown_producer_starts_above_zero_only_on_a_retry() {
+    simulate("sync", |rig| async move {
+        let send = |sequence| produce_through_kafka(&rig, retriable(sequence, 1));
+        assert_eq!(send(7).await.error_code(), ErrorCode::NotEnoughReplicas);
+        assert_eq!(offsets(&send(7).await), (0, 0));
+    });
+}
+
 /// The first batch is refused in the log, or in the mailbox behind another producer's.
 #[test]
 fn a_new_producers_second_batch_does_not_overtake_however_late_it_comes() {
