@@ -89,6 +89,8 @@ REASONS: list[tuple] = [
     ("^Produce 8 ", r"(BaseOffset|ErrorCode)$", "several batches for one partition are taken, as Kafka did before version 3"),
     ("^DescribeLogDirs 1 ", r"\[plain-5\]\.Partitions\[0\]\.PartitionSize$", "so that partition is not empty"),
     ("^Produce 17", r"ErrorCode$", "Kafka does not know what to say about a codec that does not exist"),
+    ("^Produce 20 v3", r"ErrorCode$", "an unknown producer above sequence 0 retries once, so that its batches keep their order", values([0], [19])),
+    ("^Produce 20 v3", r"BaseOffset$", "so that attempt has no offset; its retry in the next version must have Kafka's", lambda _, corelog: corelog == -1),
     ("^Produce (20|sequences-./repeated)", r"LogAppendTimeMs$", "a producer keeps the time that it gave a batch which was stored before"),
     ("^Fetch [56] ", r"AbortedTransactions$", "of an unknown partition: none, either way"),
     # Transactions.
