@@ -9,13 +9,18 @@
 //! again.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use corelog_protocol::{ProducerEpoch, Sequence};
+use corelog_runtime::Instant;
 use corelog_types::ProducerIdAndEpoch;
 
 /// Limit on unknown producers whose lowest sequence is tracked. Nothing else removes the entry of a
 /// producer that leaves after all its batches were rejected.
 const MAX_UNKNOWN_PRODUCERS: usize = 256;
+/// How long a non-transactional producer's later batches wait for the retry of a refused one. It is
+/// well above the longest backoff of Kafka's clients at their defaults.
+const RETRY_TIME: Duration = Duration::from_secs(30);
 
 /// The producers that are verified or being verified. `W` is a waiter.
 ///
@@ -24,9 +29,18 @@ const MAX_UNKNOWN_PRODUCERS: usize = 256;
 pub(super) struct VerificationStates<W> {
     producers: BTreeMap<ProducerIdAndEpoch, VerificationState<W>>,
     verification_queue: u64,
-    /// The lowest sequence seen from each producer that the log does not know, most recently seen
-    /// last.
-    unknown_producers: VecDeque<(ProducerIdAndEpoch, Sequence)>,
+    /// The most recently seen is last.
+    unknown_producers: VecDeque<UnknownProducer>,
+}
+
+/// A producer that the log does not know.
+#[derive(Clone, Copy, Debug)]
+struct UnknownProducer {
+    producer: ProducerIdAndEpoch,
+    /// The lowest sequence seen from it.
+    lowest: Sequence,
+    /// [`RETRY_TIME`] after that sequence was last seen.
+    retry_deadline: Instant,
 }
 
 #[derive(Debug)]
@@ -87,31 +101,28 @@ impl<W> VerificationStates<W> {
         &mut self,
         producer: ProducerIdAndEpoch,
         sequence: Sequence,
+        now: Instant,
     ) -> Sequence {
-        let before = self.forget_unknown_producer(producer);
-        let lowest = before.map_or(sequence, |it| it.min(sequence));
+        let before = self.take_unknown_producer(producer);
+        let entry = (before.filter(|it| it.lowest < sequence)).unwrap_or(UnknownProducer {
+            producer,
+            lowest: sequence,
+            retry_deadline: now + RETRY_TIME,
+        });
         if self.unknown_producers.len() >= MAX_UNKNOWN_PRODUCERS {
             self.unknown_producers.pop_front();
         }
-        self.unknown_producers.push_back((producer, lowest));
-        debug_assert!(
-            self.unknown_producers.len() <= MAX_UNKNOWN_PRODUCERS,
-            "unknown producers are bounded"
-        );
-        lowest
+        self.unknown_producers.push_back(entry);
+        entry.lowest
     }
 
-    pub(super) fn forget_unknown_producer(
-        &mut self,
-        producer: ProducerIdAndEpoch,
-    ) -> Option<Sequence> {
-        let place = self
-            .unknown_producers
-            .iter()
-            .position(|(it, _)| *it == producer)?;
-        self.unknown_producers
-            .remove(place)
-            .map(|(_, lowest)| lowest)
+    pub(super) fn forget_unknown_producer(&mut self, producer: ProducerIdAndEpoch) {
+        self.take_unknown_producer(producer);
+    }
+
+    fn take_unknown_producer(&mut self, producer: ProducerIdAndEpoch) -> Option<UnknownProducer> {
+        let place = (self.unknown_producers.iter()).position(|it| it.producer == producer)?;
+        self.unknown_producers.remove(place)
     }
 
     /// Checks the first sequence of an unknown non-transactional producer. It must be zero, or the
@@ -120,12 +131,22 @@ impl<W> VerificationStates<W> {
         &mut self,
         producer: ProducerIdAndEpoch,
         sequence: Sequence,
+        now: Instant,
     ) -> Result<(), Sequence> {
-        if sequence != Sequence::ZERO && !self.unknown_producers.contains(&(producer, sequence)) {
-            return Err(self.record_sequence(producer, sequence));
+        let before = self.take_unknown_producer(producer);
+        if sequence == Sequence::ZERO || before.is_some_and(|it| it.lowest == sequence) {
+            return Ok(());
         }
-        self.forget_unknown_producer(producer);
-        Ok(())
+        let is_awaited = |it: &UnknownProducer| now < it.retry_deadline;
+        if self.unknown_producers.len() >= MAX_UNKNOWN_PRODUCERS {
+            self.unknown_producers.retain(is_awaited);
+        }
+        // If these producers evicted each other before their retries, none would get through.
+        if self.unknown_producers.len() >= MAX_UNKNOWN_PRODUCERS {
+            return Err(sequence);
+        }
+        self.unknown_producers.extend(before.filter(is_awaited));
+        Err(self.record_sequence(producer, sequence, now))
     }
 
     /// Applies the coordinator's response and returns the waiters, or `None` if the verification
@@ -181,6 +202,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
     use corelog_protocol::ProducerId;
+    use corelog_runtime::{Simulator, now};
 
     use super::*;
 
@@ -193,14 +215,16 @@ mod tests {
 
     #[test]
     fn unknown_producers_that_never_came_back_are_evicted_for_those_that_do() {
+        let began = Simulator::new(0).run(async { now() });
         let (mut verifications, fifth) = (VerificationStates::<()>::default(), Sequence::new(5));
-        for id in 0..MAX_UNKNOWN_PRODUCERS as i64 {
-            verifications.record_sequence(producer(100 + id, 0), fifth);
+        for id in 0..2 * MAX_UNKNOWN_PRODUCERS as i64 {
+            verifications.record_sequence(producer(100 + id, 0), fifth, began);
         }
+        assert_eq!(verifications.unknown_producers.len(), MAX_UNKNOWN_PRODUCERS);
         for expected in [Err(fifth), Ok(())] {
             for id in [1, 2] {
                 assert_eq!(
-                    verifications.check_first_sequence(producer(id, 0), fifth),
+                    verifications.check_first_sequence(producer(id, 0), fifth, began + RETRY_TIME),
                     expected
                 );
             }

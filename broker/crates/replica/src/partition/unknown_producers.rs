@@ -8,6 +8,7 @@ use std::ops::Deref;
 
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{ErrorCode, Sequence};
+use corelog_runtime::now;
 use corelog_types::{ApiError, ProducerIdAndEpoch};
 
 use super::PartitionInner;
@@ -44,7 +45,7 @@ impl FirstBatch {
 pub(super) fn record_refusal(inner: &PartitionInner, first: Option<FirstBatch>, code: ErrorCode) {
     if let Some(first) = first.filter(|it| code.is_retriable() && !it.is_producer_known(inner)) {
         let mut states = inner.verifications.borrow_mut();
-        states.record_sequence(first.producer, first.sequence);
+        states.record_sequence(first.producer, first.sequence, now());
     }
 }
 
@@ -82,17 +83,14 @@ pub(super) fn check_unknown_producer(
     let Some(FirstBatch { producer, sequence }) = unknown else {
         return Ok(());
     };
-    let checked = (inner.verifications.borrow_mut()).check_first_sequence(producer, sequence);
+    let mut states = inner.verifications.borrow_mut();
+    let checked = states.check_first_sequence(producer, sequence, now());
     checked.map_err(|lowest| {
-        let code = match lowest == sequence {
-            // Clients retry this error without refreshing their metadata.
-            true => ErrorCode::NotEnoughReplicas,
-            false => ErrorCode::OutOfOrderSequenceNumber,
-        };
         let reason = format!(
             "this partition does not know {producer}: send the batch at sequence {lowest} again, after any \
              earlier one that is not acknowledged"
         );
-        ApiError::new(code, reason)
+        // Clients retry this error without refreshing their metadata or bumping their epoch.
+        ApiError::new(ErrorCode::NotEnoughReplicas, reason)
     })
 }

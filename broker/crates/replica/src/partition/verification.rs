@@ -11,7 +11,7 @@ use std::rc::{Rc, Weak};
 use corelog_log::Producer;
 use corelog_protocol::record::{BatchView, split_batches};
 use corelog_protocol::{Acks, ErrorCode, Offset, Sequence};
-use corelog_runtime::{Notify, oneshot};
+use corelog_runtime::{Notify, now, oneshot};
 use corelog_types::{
     ApiError, Marker, ProducerIdAndEpoch, TopicPartition, TransactionVersion, TransactionalProducer,
 };
@@ -258,10 +258,12 @@ fn maybe_start_verification(
     }
     let first = match context.txn_producer.transaction_version {
         _ if is_known => sequence,
-        TransactionVersion::V1 => inner
-            .verifications
-            .borrow_mut()
-            .record_sequence(producer, sequence),
+        TransactionVersion::V1 => {
+            inner
+                .verifications
+                .borrow_mut()
+                .record_sequence(producer, sequence, now())
+        }
         TransactionVersion::V2 => Sequence::ZERO,
     };
     if inner.is_verified(producer) || is_planted(Canary::VerificationSkipped) {

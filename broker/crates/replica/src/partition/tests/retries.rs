@@ -156,6 +156,59 @@ fn an_unknown_producer_starts_above_zero_only_on_a_retry() {
     });
 }
 
+/// On `OUT_OF_ORDER_SEQUENCE_NUMBER`, librdkafka would bump its epoch and might duplicate records.
+#[test]
+fn the_pipelined_batches_of_an_unknown_producer_get_a_retriable_error() {
+    simulate("sync", |rig| async move {
+        let send = |sequence| produce_through_kafka(&rig, retriable(sequence, 1));
+        for sequence in [7, 8, 9, 8] {
+            let code = send(sequence).await.error_code();
+            assert_eq!(code, ErrorCode::NotEnoughReplicas);
+        }
+        for (offset, sequence) in (0..).zip(7..10) {
+            assert_eq!(offsets(&send(sequence).await), (offset, offset));
+        }
+    });
+}
+
+#[test]
+fn an_unknown_producer_that_never_retries_a_refused_batch_goes_on_without_it() {
+    simulate("sync", |rig| async move {
+        let send = |sequence| produce_through_kafka(&rig, retriable(sequence, 1));
+        assert_eq!(send(7).await.error_code(), ErrorCode::NotEnoughReplicas);
+        let began = now();
+        while let Err(refusal) = send(8).await.result {
+            assert_eq!(refusal.code, ErrorCode::NotEnoughReplicas);
+            assert!(began.elapsed() < Duration::from_secs(60));
+            sleep(Duration::from_secs(1)).await;
+        }
+        assert_eq!(log_end(&rig), 1);
+    });
+}
+
+/// As after their topic was recreated. They are more than a partition remembers.
+#[test]
+fn a_thousand_unknown_producers_all_get_through() {
+    simulate("sync", |rig| async move {
+        let mut waiting: Vec<i64> = (0..1000).collect();
+        for _ in 0..10 {
+            for id in std::mem::take(&mut waiting) {
+                let stamp = ProducerStamp {
+                    id: ProducerId::new(id),
+                    epoch: ProducerEpoch::ZERO,
+                    base_sequence: Sequence::new(7),
+                    transactional: false,
+                };
+                let command = produce_bytes(batch_of(Some(stamp), 1, 10));
+                if produce_through_kafka(&rig, command).await.result.is_err() {
+                    waiting.push(id);
+                }
+            }
+        }
+        assert_eq!(log_end(&rig), 1000);
+    });
+}
+
 /// The first batch is refused in the log, or in the mailbox behind another producer's.
 #[test]
 fn a_new_producers_second_batch_does_not_overtake_however_late_it_comes() {
@@ -184,7 +237,7 @@ fn a_new_producers_second_batch_does_not_overtake_however_late_it_comes() {
 
             let end = log_end(&rig);
             let second = send(stamped(0, 1, 1, 10)).await;
-            assert_eq!(second.error_code(), ErrorCode::OutOfOrderSequenceNumber);
+            assert_eq!(second.error_code(), ErrorCode::NotEnoughReplicas);
             for sequence in [0, 1] {
                 let outcome = send(stamped(0, sequence, 1, 10)).await;
                 assert_eq!(offsets(&outcome).0, end + i64::from(sequence));
