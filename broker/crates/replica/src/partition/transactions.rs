@@ -126,7 +126,8 @@ impl<W> VerificationStates<W> {
     }
 
     /// Checks the first sequence of an unknown non-transactional producer. It must be zero, or the
-    /// lowest sequence seen from it before. The error holds the lowest sequence so far.
+    /// lowest sequence seen from it before. The error holds the lowest sequence so far. Without
+    /// room for the producer any sequence passes, as in Kafka.
     pub(super) fn check_first_sequence(
         &mut self,
         producer: ProducerIdAndEpoch,
@@ -139,11 +140,11 @@ impl<W> VerificationStates<W> {
         }
         let is_awaited = |it: &UnknownProducer| now < it.retry_deadline;
         if self.unknown_producers.len() >= MAX_UNKNOWN_PRODUCERS {
-            self.unknown_producers.retain(is_awaited);
-        }
-        // If these producers evicted each other before their retries, none would get through.
-        if self.unknown_producers.len() >= MAX_UNKNOWN_PRODUCERS {
-            return Err(sequence);
+            // If these producers evicted each other before their retries, none would get through.
+            let Some(place) = self.unknown_producers.iter().position(|it| !is_awaited(it)) else {
+                return Ok(());
+            };
+            self.unknown_producers.remove(place);
         }
         self.unknown_producers.extend(before.filter(is_awaited));
         Err(self.record_sequence(producer, sequence, now))

@@ -90,7 +90,7 @@ pub(super) fn check_unknown_producer(
             "this partition does not know {producer}: send the batch at sequence {lowest} again, after any \
              earlier one that is not acknowledged"
         );
-        // Clients retry this error without refreshing their metadata or bumping their epoch.
+        // Clients retry this error without bumping their epoch.
         ApiError::new(ErrorCode::NotEnoughReplicas, reason)
     })
 }

@@ -188,10 +188,10 @@ fn an_unknown_producer_that_never_retries_a_refused_batch_goes_on_without_it() {
 
 /// As after their topic was recreated. They are more than a partition remembers.
 #[test]
-fn a_thousand_unknown_producers_all_get_through() {
+fn a_thousand_unknown_producers_get_through_with_one_retry() {
     simulate("sync", |rig| async move {
         let mut waiting: Vec<i64> = (0..1000).collect();
-        for _ in 0..10 {
+        for _ in 0..2 {
             for id in std::mem::take(&mut waiting) {
                 let stamp = ProducerStamp {
                     id: ProducerId::new(id),
