@@ -107,6 +107,8 @@ class Member:
 
 def everything(ask: Any) -> None:
     scenarios: list[Callable[[Queue], None]] = [
+        # First, because it lists groups. The others' members stay until their sessions time out.
+        members,
         deliveries,
         acquire_modes,
         window,
@@ -115,7 +117,6 @@ def everything(ask: Any) -> None:
         dead_letters,
         bad_acknowledgements,
         sessions,
-        members,
         administration,
         settings,
     ]
@@ -294,8 +295,10 @@ def members(queue: Queue) -> None:
     queue.step("DescribeGroups", "share", {"Groups": [queue.name]})
     queue.step("OffsetFetch", "share", {"Groups": [{"GroupId": queue.name, "Topics": None}]})
     queue.step("OffsetDelete", "share", {"GroupId": queue.name, "Topics": [{"Name": queue.name, "Partitions": [{}]}]})
+    empty_groups = {"TypesFilter": ["Share"], "StatesFilter": ["Empty"]}
+    queue.step("ListGroups", "not-empty", empty_groups)
     member.heartbeat("leave", MemberEpoch=-1)
-    queue.step("ListGroups", "empty", {"TypesFilter": ["Share"], "StatesFilter": ["Empty"]})
+    queue.step("ListGroups", "empty", empty_groups)
 
 
 def administration(queue: Queue) -> None:
