@@ -29,8 +29,6 @@ use super::links::{End, Link, Packet, Pipe, Routes, State};
 use super::ports::Ports;
 
 const PACKET_BYTES_MAX: u64 = 32 << 10;
-/// Below this window, a connection takes many steps for few bytes.
-const TINY_WINDOW: usize = 256;
 
 /// The faults to inject into new connections.
 #[derive(Debug, Clone, Copy)]
@@ -253,7 +251,7 @@ impl SimulatedStream {
             return Poll::Pending;
         }
         let offered: usize = parts.iter().map(|part| part.len()).sum();
-        if offered > capacity && self.link.window < TINY_WINDOW {
+        if offered > capacity && self.link.window <= window {
             self.core.network().tiny_window_writes.update(|it| it + 1);
         }
         // Random splits would carry a large write through a route that drops large packets. A

@@ -106,7 +106,7 @@ impl World {
         self.core.steps()
     }
 
-    /// The writes that were cut short because their connection drew a window of a few bytes.
+    /// The writes that were cut short by the window that their connection drew.
     #[doc(hidden)]
     pub fn tiny_window_writes(&self) -> u64 {
         self.core.network().tiny_window_writes.get()

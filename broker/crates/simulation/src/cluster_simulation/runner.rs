@@ -34,7 +34,7 @@ const STEPS_A_SECURITY_CHANGE_MAX: u64 = 1_000;
 const STEPS_A_SHARD_MOVE_MAX: u64 = 2_000;
 /// Extra steps allowed per request that is large, or is sent without a pause.
 const STEPS_A_REQUEST_MAX: u64 = 1_500;
-/// Extra steps allowed per write that a tiny TCP window has cut short.
+/// Extra steps allowed per write that a TCP window has cut short.
 const STEPS_A_SHORT_WRITE_MAX: u64 = 5;
 
 #[derive(PartialEq, Eq, Debug)]
