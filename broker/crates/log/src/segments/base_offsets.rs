@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use super::checksums::CoveredPiece;
+use super::loaded_indexes::IndexCacheEntry;
 
 /// A segment keeps this many pieces, so that one sequential reader does not evict all indexes.
 const MAX_PIECES: usize = 16;
@@ -19,8 +20,8 @@ pub(crate) struct BaseOffsetCache {
     pub(crate) stored: RefCell<Option<Rc<[CoveredPiece]>>>,
     /// The newest is last.
     pieces: RefCell<VecDeque<Rc<PieceOffsets>>>,
-    /// When it last grew, on the clock of `IndexCache`.
-    pub(super) used: Cell<u64>,
+    /// Renewed when the cache grows.
+    pub(super) entry: Cell<Option<IndexCacheEntry>>,
 }
 
 impl BaseOffsetCache {

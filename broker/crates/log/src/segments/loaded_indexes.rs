@@ -17,9 +17,30 @@ pub(crate) struct IndexCache {
     limit: usize,
     /// Counts uses, from 1.
     clock: Cell<u64>,
+    entries: Rc<Entries>,
+}
+
+#[derive(Default)]
+struct Entries {
     /// By last use, with the bytes counted for it.
     by_use: RefCell<BTreeMap<u64, (Loaded, usize)>>,
     bytes: Cell<usize>,
+}
+
+/// Held by what is cached. Dropping it removes the entry, whose `Weak` would keep the allocation of
+/// a deleted segment.
+pub(crate) struct IndexCacheEntry {
+    entries: Rc<Entries>,
+    last_use: u64,
+}
+
+impl Drop for IndexCacheEntry {
+    fn drop(&mut self) {
+        let Entries { by_use, bytes } = &*self.entries;
+        if let Some((_, counted)) = by_use.borrow_mut().remove(&self.last_use) {
+            bytes.update(|it| it - counted);
+        }
+    }
 }
 
 impl IndexCache {
@@ -28,14 +49,13 @@ impl IndexCache {
             storage: storage.clone(),
             limit,
             clock: Cell::new(0),
-            by_use: RefCell::default(),
-            bytes: Cell::new(0),
+            entries: Rc::default(),
         }
     }
 
     /// Bytes of the indexes counted here.
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes.get()
+        self.entries.bytes.get()
     }
 
     /// Loads a segment's index for a lookup.
@@ -74,34 +94,36 @@ impl IndexCache {
         }
         let bytes = segment.index.borrow().memory_bytes();
         let loaded = Loaded::Index(Rc::downgrade(segment));
-        self.track(loaded, &segment.index_used, bytes);
+        self.track(loaded, &segment.index_entry, bytes);
     }
 
     /// Marks a transaction index as recently used. Unpersisted entries are never evicted.
     pub(crate) fn touch_txn_index(&self, list: &Rc<TransactionIndex>) {
         let loaded = Loaded::List(Rc::downgrade(list));
-        self.track(loaded, &list.used, list.memory_bytes());
+        self.track(loaded, &list.entry, list.memory_bytes());
     }
 
     /// Counts what was added to a segment's cache of base offsets.
     pub(crate) fn touch_base_offsets(&self, segment: &Rc<Segment>) {
         let cache = &segment.base_offsets;
         let loaded = Loaded::BaseOffsets(Rc::downgrade(segment));
-        self.track(loaded, &cache.used, cache.memory_bytes());
+        self.track(loaded, &cache.entry, cache.memory_bytes());
     }
 
-    fn track(&self, loaded: Loaded, used: &Cell<u64>, bytes: usize) {
-        self.clock.set(self.clock.get() + 1);
-        let last_use = used.replace(self.clock.get());
-        let mut by_use = self.by_use.borrow_mut();
-        let counted = by_use.remove(&last_use).map_or(0, |(_, bytes)| bytes);
-        self.bytes.set(self.bytes.get() - counted + bytes);
-        by_use.insert(self.clock.get(), (loaded, bytes));
-        while self.bytes.get() > self.limit
+    fn track(&self, loaded: Loaded, entry: &Cell<Option<IndexCacheEntry>>, counted: usize) {
+        let last_use = self.clock.get() + 1;
+        self.clock.set(last_use);
+        let entries = Rc::clone(&self.entries);
+        entry.set(Some(IndexCacheEntry { entries, last_use }));
+        let Entries { by_use, bytes } = &*self.entries;
+        bytes.update(|it| it + counted);
+        let mut by_use = by_use.borrow_mut();
+        by_use.insert(last_use, (loaded, counted));
+        while bytes.get() > self.limit
             && by_use.len() > 1
-            && let Some((_, (loaded, bytes))) = by_use.pop_first()
+            && let Some((_, (loaded, counted))) = by_use.pop_first()
         {
-            self.bytes.set(self.bytes.get() - bytes);
+            bytes.update(|it| it - counted);
             loaded.forget();
         }
     }

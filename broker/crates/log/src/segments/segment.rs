@@ -21,6 +21,7 @@ use super::base_offsets::BaseOffsetCache;
 use super::checksums::{self, Checksums};
 use super::first_crc::FirstCrc;
 use super::index::SegmentIndex;
+use super::loaded_indexes::IndexCacheEntry;
 use super::open_files::{FileGuard, OpenFiles, SegmentFile};
 use super::ranges::SegmentRanges;
 use super::write_times::WriteTimes;
@@ -121,8 +122,7 @@ pub(crate) struct Segment {
     /// The scrub has looked for batches without checksums.
     pub(crate) are_checksums_examined: Cell<bool>,
     pub(crate) base_offsets: BaseOffsetCache,
-    /// When the index was last used, on the clock of `IndexCache`.
-    pub(crate) index_used: Cell<u64>,
+    pub(super) index_entry: Cell<Option<IndexCacheEntry>>,
     /// The valid bytes it had when it was found on disk.
     found_size: Cell<u64>,
     /// It was closed, and its last bytes were not written out yet.
@@ -171,7 +171,7 @@ impl Segment {
             are_checksums_examined: Cell::new(false),
             base_offsets: BaseOffsetCache::default(),
             index: RefCell::new(SegmentIndex::new(base_offset, index_interval_bytes)),
-            index_used: Cell::new(0),
+            index_entry: Cell::new(None),
             is_partly_in_memory: Cell::new(false),
             index_loaded: Cell::new(true),
             largest_timestamp_known: Cell::new(true),

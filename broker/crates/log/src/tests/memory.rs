@@ -7,7 +7,7 @@ use std::time::Duration;
 use corelog_protocol::record::{ProducerStamp, patch_producer};
 use corelog_protocol::{Durability, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use corelog_runtime::sim::{Fault, Operation};
-use corelog_runtime::{AppendBuffer, BLOCK, BufferPool, Charge, Simulator, spawn, timeout};
+use corelog_runtime::{AppendBuffer, BLOCK, BufferPool, Charge, Simulator, sleep, spawn, timeout};
 use futures_util::future::join_all;
 
 use crate::resources::ControlEntry;
@@ -331,6 +331,42 @@ fn the_indexes_of_closed_segments_stay_within_their_bound() {
             }
         }
         assert!(rig.shard.stats().index_bytes > 0, "none was loaded");
+    });
+}
+
+#[test]
+fn a_deleted_segment_leaves_nothing_in_the_cache_of_indexes() {
+    let mut simulator = Simulator::new(7);
+    let disk = storage(&simulator);
+    simulator.run(async {
+        let config = LogConfig {
+            segment_bytes: 256 << 10,
+            ..LogConfig::default()
+        };
+        let delay = config.file_delete_delay;
+        let options = LogOptions {
+            index_bytes: 1 << 20,
+            ..options()
+        };
+        let rig = start_with_pool(disk, options, &[config], BufferPool::new(MEMORY)).await;
+        let log = &rig.logs[&0];
+        for _ in 0..200 {
+            append(log).await.unwrap();
+        }
+        rig.shard.checkpoint_now().await.unwrap();
+        let end = log.log_end_offset();
+        for offset in (0..end.get()).map(Offset::new) {
+            log.read(offset, end, 1).await.unwrap();
+        }
+        let before = rig.shard.stats().index_bytes;
+        let mut left = Vec::new();
+        for start in [Offset::new(end.get() / 2), end] {
+            log.advance_log_start(start).await.unwrap();
+            sleep(delay * 2).await;
+            left.push(rig.shard.stats().index_bytes);
+        }
+        assert!((1..before).contains(&left[0]), "{left:?} of {before} bytes");
+        assert_eq!(left[1], 0);
     });
 }
 

@@ -17,6 +17,7 @@ use corelog_protocol::Offset;
 use corelog_runtime::{Permit, Semaphore};
 
 use super::{Aborted, EXTENSION, Summary};
+use crate::segments::IndexCacheEntry;
 
 /// The transaction index of one segment.
 pub(crate) struct TransactionIndex {
@@ -32,8 +33,7 @@ pub(crate) struct TransactionIndex {
     /// The index was removed from its log, and its path may have been reused.
     retired: Cell<bool>,
     loading: Semaphore,
-    /// When it was last used, on the clock of `IndexCache`.
-    pub(crate) used: Cell<u64>,
+    pub(crate) entry: Cell<Option<IndexCacheEntry>>,
 }
 
 /// Entries to append to an index file.
@@ -57,7 +57,7 @@ impl TransactionIndex {
             is_file_invalid: Cell::new(false),
             retired: Cell::new(false),
             loading: Semaphore::new(1),
-            used: Cell::new(0),
+            entry: Cell::new(None),
         })
     }
 

@@ -236,6 +236,10 @@ fn a_txn_index_goes_with_its_segment_and_with_its_partition() {
         assert_eq!(seen.offsets, [8].into());
         rig.shard.delete_partition(log.id()).await.unwrap();
         assert_eq!(lists(&sim_disk), []);
+        assert!(rig.shard.stats().index_bytes > 0, "the test holds the log");
+        drop(rig.logs);
+        sleep(LogConfig::default().file_delete_delay * 2).await;
+        assert_eq!(rig.shard.stats().index_bytes, 0);
     });
 }
 
