@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use corelog_protocol::TopicId;
 use corelog_runtime::Notify;
 use corelog_types::TopicPartition;
 
@@ -89,6 +90,12 @@ impl OpenLogs {
             Some(start) => removed.insert(id, start),
             None => removed.remove(&id),
         };
+    }
+
+    /// Makes checkpoints omit the removed logs of deleted topics, which never return.
+    pub(crate) fn forget_removed(&self, is_deleted: &dyn Fn(TopicId) -> bool) {
+        let mut removed = self.removed_logs.borrow_mut();
+        removed.retain(|id, _| !is_deleted(id.topic_id));
     }
 
     /// The checkpoint entries of removed logs. They override the stale entries in

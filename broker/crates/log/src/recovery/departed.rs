@@ -6,7 +6,8 @@
 //! copy.
 //!
 //! Before a running shard removes a departed replica's files, it writes a checkpoint that lists the
-//! partition as an empty log. Its later checkpoints do the same until the partition returns.
+//! partition as an empty log. Its later checkpoints do the same until the partition returns, or its
+//! topic is deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use corelog_protocol::TopicId;
 use corelog_runtime::OpenMode;
 use corelog_types::TopicPartition;
 use futures_util::future::LocalBoxFuture;
@@ -93,6 +94,15 @@ impl ShardLog {
             self.parts.topic_deleted.notify_waiters();
             kept
         })
+    }
+
+    /// Forgets the replicas that had left this shard before their topics were deleted. The removal
+    /// of those topics' files must have ended.
+    #[doc(hidden)]
+    pub fn forget_deleted_topics(&self, is_deleted: &dyn Fn(TopicId) -> bool) {
+        if !self.is_closing() {
+            self.logs().forget_removed(is_deleted);
+        }
     }
 
     /// The size of the deleted topics that the broker removes when its disk needs the space.

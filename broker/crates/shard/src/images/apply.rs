@@ -61,12 +61,19 @@ impl ShardState {
         loop {
             has_applied.wait().await;
             has_applied.clear();
-            let (image, removals) = (self.image(), self.replicas.removals());
-            let is_deleted = |id: TopicPartition| image.is_deleted(id.topic_id);
-            self.moves.held.wait_for_moves(is_deleted).await;
-            removals.wait_for_deleted_topics(&image).await;
+            let image = self.image();
+            self.finish_deletions(&image).await;
             self.mesh.report_applied(image.offset).await;
         }
+    }
+
+    /// Returns when this shard has nothing left of the topics that `image` lists as deleted.
+    pub(super) async fn finish_deletions(&self, image: &MetadataImage) {
+        let is_deleted = |id: TopicPartition| image.is_deleted(id.topic_id);
+        self.moves.held.wait_for_moves(is_deleted).await;
+        let (removals, log) = (self.replicas.removals(), self.storage.log());
+        removals.wait_for_deleted_topics(image).await;
+        log.forget_deleted_topics(&|id| image.is_deleted(id));
     }
 
     /// Applies the metadata image `new`: changes roles, closes and opens partitions.

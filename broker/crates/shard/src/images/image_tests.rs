@@ -130,6 +130,35 @@ fn a_partition_that_was_on_another_broker_meanwhile_has_only_its_new_records() {
 }
 
 #[test]
+fn checkpoints_list_a_replica_that_has_left_until_its_topic_is_deleted() {
+    let mut simulator = Simulator::new(1);
+    let disk = simulator.disk();
+    let deleted = moved_away().apply(&[MetadataRecord::TopicDeleted { id: ORDERS.id }]);
+    let deleted = deleted.unwrap();
+    simulator.run(async {
+        let shard = start(&disk, &ORDERS.known(), ORDERS.image()).await;
+        produce(&shard, 100).await;
+        for (image, is_listed) in [(moved_away(), true), (deleted.clone(), false)] {
+            apply(&shard, image.clone()).await;
+            shard.0.finish_deletions(&image).await;
+            shard.0.storage.log().checkpoint_now().await.unwrap();
+            let checkpoint = disk.contents(Path::new("journal/shard-0.checkpoint"));
+            let has_id = checkpoint.unwrap().windows(16).any(|it| it == [8; 16]);
+            assert_eq!(has_id, is_listed);
+        }
+    });
+    simulator.crash();
+    simulator.run(async {
+        let mut known = KnownTopics::default();
+        known.deleted.insert(ORDERS.id);
+        let recovered = recover(&Storage::simulated(disk.clone()), &known).await;
+        let recovered = recovered.unwrap();
+        assert_eq!(recovered.suspects, []);
+        assert!(!recovered.knows(ID));
+    });
+}
+
+#[test]
 fn only_a_sole_replica_imports_a_directory_without_a_topic_id() {
     for (replicas, end) in [(&[BROKER][..], 1), (&[BrokerId::new(2), BROKER], 0)] {
         let mut simulator = Simulator::new(1);
