@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use super::checksums::CoveredPiece;
-use super::loaded_indexes::IndexCacheEntry;
+use crate::resources::LruEntry;
 
 /// A segment keeps this many pieces, so that one sequential reader does not evict all indexes.
 const MAX_PIECES: usize = 16;
@@ -20,8 +20,8 @@ pub(crate) struct BaseOffsetCache {
     pub(crate) stored: RefCell<Option<Rc<[CoveredPiece]>>>,
     /// The newest is last.
     pieces: RefCell<VecDeque<Rc<PieceOffsets>>>,
-    /// Renewed when the cache grows.
-    pub(super) entry: Cell<Option<IndexCacheEntry>>,
+    /// Its entry in the `IndexCache`, which is renewed when it grows.
+    pub(super) entry: Cell<Option<LruEntry>>,
 }
 
 impl BaseOffsetCache {

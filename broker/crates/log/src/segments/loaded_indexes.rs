@@ -3,59 +3,32 @@
 //!
 //! Indexes are loaded on demand. Checkpoints bound those of active segments.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::cell::Cell;
 use std::rc::{Rc, Weak};
 
 use corelog_runtime::Storage;
 
 use super::segment::Segment;
+use crate::resources::{Lru, LruEntry};
 use crate::transactions::TransactionIndex;
 
 pub(crate) struct IndexCache {
     storage: Storage,
-    limit: usize,
-    /// Counts uses, from 1.
-    clock: Cell<u64>,
-    entries: Rc<Entries>,
-}
-
-#[derive(Default)]
-struct Entries {
-    /// By last use, with the bytes counted for it.
-    by_use: RefCell<BTreeMap<u64, (Loaded, usize)>>,
-    bytes: Cell<usize>,
-}
-
-/// Held by what is cached. Dropping it removes the entry, whose `Weak` would keep the allocation of
-/// a deleted segment.
-pub(crate) struct IndexCacheEntry {
-    entries: Rc<Entries>,
-    last_use: u64,
-}
-
-impl Drop for IndexCacheEntry {
-    fn drop(&mut self) {
-        let Entries { by_use, bytes } = &*self.entries;
-        if let Some((_, counted)) = by_use.borrow_mut().remove(&self.last_use) {
-            bytes.update(|it| it - counted);
-        }
-    }
+    /// A `Weak` keeps the allocation of a deleted segment, so each entry leaves with its owner.
+    lru: Rc<Lru<Loaded>>,
 }
 
 impl IndexCache {
     pub(super) fn new(storage: &Storage, limit: usize) -> IndexCache {
         IndexCache {
             storage: storage.clone(),
-            limit,
-            clock: Cell::new(0),
-            entries: Rc::default(),
+            lru: Lru::new(limit),
         }
     }
 
     /// Bytes of the indexes counted here.
     pub(crate) fn bytes(&self) -> usize {
-        self.entries.bytes.get()
+        self.lru.bytes()
     }
 
     /// Loads a segment's index for a lookup.
@@ -110,20 +83,9 @@ impl IndexCache {
         self.track(loaded, &cache.entry, cache.memory_bytes());
     }
 
-    fn track(&self, loaded: Loaded, entry: &Cell<Option<IndexCacheEntry>>, counted: usize) {
-        let last_use = self.clock.get() + 1;
-        self.clock.set(last_use);
-        let entries = Rc::clone(&self.entries);
-        entry.set(Some(IndexCacheEntry { entries, last_use }));
-        let Entries { by_use, bytes } = &*self.entries;
-        bytes.update(|it| it + counted);
-        let mut by_use = by_use.borrow_mut();
-        by_use.insert(last_use, (loaded, counted));
-        while bytes.get() > self.limit
-            && by_use.len() > 1
-            && let Some((_, (loaded, counted))) = by_use.pop_first()
-        {
-            bytes.update(|it| it - counted);
+    fn track(&self, loaded: Loaded, entry: &Cell<Option<LruEntry>>, bytes: usize) {
+        entry.set(Some(self.lru.push(loaded, bytes)));
+        while let Some(loaded) = self.lru.pop_excess() {
             loaded.forget();
         }
     }

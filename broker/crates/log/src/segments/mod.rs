@@ -27,7 +27,7 @@ pub use index::SegmentIndex;
 pub(crate) use index::{OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES};
 pub(crate) use known_places::BatchPlace;
 use known_places::KnownPlaces;
-pub(crate) use loaded_indexes::{IndexCache, IndexCacheEntry};
+pub(crate) use loaded_indexes::IndexCache;
 pub(crate) use open_files::{FileGuard, OpenFiles};
 pub(crate) use ranges::{Consumed, RangeClaim, RangeRead, SegmentRange, SegmentRanges};
 pub(crate) use removal::{DELETED_SUFFIX, SegmentDeleter};

@@ -21,10 +21,10 @@ use super::base_offsets::BaseOffsetCache;
 use super::checksums::{self, Checksums};
 use super::first_crc::FirstCrc;
 use super::index::SegmentIndex;
-use super::loaded_indexes::IndexCacheEntry;
 use super::open_files::{FileGuard, OpenFiles, SegmentFile};
 use super::ranges::SegmentRanges;
 use super::write_times::WriteTimes;
+use crate::resources::LruEntry;
 use crate::transactions;
 
 /// Positions in Kafka's indexes are 32-bit and signed.
@@ -122,7 +122,8 @@ pub(crate) struct Segment {
     /// The scrub has looked for batches without checksums.
     pub(crate) are_checksums_examined: Cell<bool>,
     pub(crate) base_offsets: BaseOffsetCache,
-    pub(super) index_entry: Cell<Option<IndexCacheEntry>>,
+    /// The index's entry in the `IndexCache`.
+    pub(super) index_entry: Cell<Option<LruEntry>>,
     /// The valid bytes it had when it was found on disk.
     found_size: Cell<u64>,
     /// It was closed, and its last bytes were not written out yet.

@@ -17,7 +17,7 @@ use corelog_protocol::Offset;
 use corelog_runtime::{Permit, Semaphore};
 
 use super::{Aborted, EXTENSION, Summary};
-use crate::segments::IndexCacheEntry;
+use crate::resources::LruEntry;
 
 /// The transaction index of one segment.
 pub(crate) struct TransactionIndex {
@@ -33,7 +33,8 @@ pub(crate) struct TransactionIndex {
     /// The index was removed from its log, and its path may have been reused.
     retired: Cell<bool>,
     loading: Semaphore,
-    pub(crate) entry: Cell<Option<IndexCacheEntry>>,
+    /// Its entry in the `IndexCache`.
+    pub(crate) entry: Cell<Option<LruEntry>>,
 }
 
 /// Entries to append to an index file.
