@@ -3,6 +3,7 @@
 import subprocess
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from subprocess import PIPE
 from typing import NamedTuple
@@ -16,6 +17,8 @@ PROGRESS_S = 60
 # A load that waits for a demoted broker's probation may take this long to tell its counts.
 COUNTS_S = 600
 COMPILE_S = 600
+# The scheduler weighs this like nine programs.
+RAISED_NICE = -10
 SOURCES = ROOT / "tools/conformance/java"
 
 
@@ -45,6 +48,11 @@ class JavaLoad:
         command = [java, *pauses, *options, cluster.bootstrap(), *arguments]
         log, name = cluster.log_folder / f"{program}.log", f"{program}.java"
         self._process = cluster.enter_context(Process(command, log, name=name, stdin=PIPE, stdout=PIPE))
+
+    def raise_priority(self) -> None:
+        """Needs root. Where Linux schedules by autogroup, all clients of the load otherwise get the CPU share of one program."""
+        with suppress(FileNotFoundError):
+            Path(f"/proc/{self._process.pid}/autogroup").write_text(str(RAISED_NICE))
 
     def logged(self) -> str:
         return self._process.logged()

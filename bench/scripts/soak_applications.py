@@ -29,7 +29,11 @@ class Applications:
         self._start_mirror()
 
         tls = "security.protocol=SSL", "ssl.truststore.type=PEM", f"ssl.truststore.location={cluster.authority}"
-        self._java = [JavaLoad(it, cluster, jars, settings=tls) for it in ("Copiers", "CompactedLoad")]
+        copiers, compacted = (JavaLoad(it, cluster, jars, settings=tls) for it in ("Copiers", "CompactedLoad"))
+        # The copiers' 26 clients connect when a restarted broker leads again. Each TLS handshake costs Java far more CPU
+        # than the broker, and Java's wait for a CPU would count as the brokers' latency.
+        copiers.raise_priority()
+        self._java = copiers, compacted
         self._reported: set[tuple[str, str, str]] = set()
         cluster.corelog("config", "set", "--group=workers", "share.auto.offset.reset=earliest")
         worker = *java_command("ShareWorker", cluster.folder, jars, tls), cluster.bootstrap(), "workers", JOBS.name
