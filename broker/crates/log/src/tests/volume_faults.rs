@@ -12,3 +12,9 @@ fn no_read_error_copy_or_snapshot_takes_an_acknowledged_record() {
 fn a_file_that_is_left_from_a_truncation_makes_no_partition_suspect() {
     assert_eq!(run_seed(1_799_148_435, Mix::ReadErrors), Ok(()));
 }
+
+/// A snapshot holds such a file, and the first run after its restore cannot open the partition.
+#[test]
+fn a_restored_file_that_is_left_from_a_truncation_makes_no_partition_suspect() {
+    assert_eq!(run_seed(1_799_569_964, Mix::All), Ok(()));
+}

@@ -87,6 +87,8 @@ impl SimulatedDisk {
             // All three tools preserve the mtime.
             state.inode(inode).modified_ns -= COPY_DELAY_NS;
         }
+        // What the next process writes is newer than the copied files.
+        state.stamp_ns += 1;
         Ok(())
     }
 
