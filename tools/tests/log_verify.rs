@@ -6,10 +6,11 @@ use std::time::{Duration, Instant};
 
 use corelog_log::inspect::Checkpoint;
 use corelog_protocol::Compression;
+use corelog_runtime::FileStamp;
 
 use crate::harness::{Running, TestBroker};
 use crate::log_directory::{
-    assert_damage, batch, batches, flip, log, positions, segment, verify, write_partition,
+    assert_damage, batch, batches, damages, flip, log, positions, segment, verify, write_partition,
     write_segment,
 };
 
@@ -223,6 +224,41 @@ fn bases(partition: &Path) -> Vec<i64> {
         .collect();
     bases.sort_unstable();
     bases
+}
+
+/// A power cut during a truncation leaves a segment beyond the end until its partition is opened.
+#[test]
+fn only_a_segment_of_the_last_run_shows_that_a_checkpoint_is_lost() {
+    let dir = tempfile::tempdir().unwrap();
+    with_segments(dir.path()).stop();
+    for file in fs::read_dir(dir.path().join("journal")).unwrap() {
+        let file = file.unwrap();
+        if file.file_name().to_str().unwrap().starts_with("shard-") {
+            fs::remove_file(file.path()).unwrap();
+        }
+    }
+    let beyond = segment(&dir.path().join("data/events-0"), 360);
+    fs::write(&beyond, batches(360, 370, 0)).unwrap();
+    let is_reported = || {
+        let found = damages(&verify(dir.path()).1);
+        found.iter().any(|it| it.1.contains("segment 360 was cut"))
+    };
+    assert!(is_reported());
+
+    // The files of a run that began later, and did not open the partition.
+    let stamp = |path: &Path| FileStamp::of(&fs::metadata(path).unwrap());
+    let start = dir.path().join("journal/start.checkpoint");
+    while stamp(&start).changed_ns <= stamp(&beyond).changed_ns {
+        fs::write(&start, fs::read(&start).unwrap()).unwrap();
+    }
+    assert!(is_reported(), "the times of a copy prove nothing");
+    let identity = start.with_extension("identity");
+    let line = fs::read_to_string(&identity).unwrap();
+    let (generation, now) = (line.split(' ').next().unwrap(), stamp(&start));
+    let fields = format!("{generation} {} {}", now.inode, now.changed_ns);
+    let crc = crc32c::crc32c(fields.as_bytes());
+    fs::write(identity, format!("{fields} {crc:08x}\n")).unwrap();
+    assert!(!is_reported());
 }
 
 #[test]

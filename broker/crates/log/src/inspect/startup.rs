@@ -9,4 +9,5 @@ pub use crate::partition::directory::{EPOCH_CHECKPOINT, encode_epochs};
 pub use crate::partition::first_dirty::FILE_NAME as FIRST_DIRTY;
 pub use crate::paths::QUARANTINE_DIR;
 pub use crate::recovery::journal_holes::{Hole, find_holes};
+pub use crate::recovery::predates_last_run_blocking;
 pub use crate::segments::{SIDECAR_EXTENSIONS, log_file_name};

@@ -20,7 +20,8 @@
 //! - A segment with unsynced extents has such times, or its directory has if the segment is gone.
 //!   The controller is then told of a process crash instead of a power cut.
 
-use std::io;
+use std::fs;
+use std::io::{self, Read};
 use std::path::Path;
 
 use corelog_protocol::ShardId;
@@ -83,7 +84,7 @@ pub fn sync_data_directory_blocking(root: &Path) -> io::Result<()> {
     let synced = sync_tree(root, STATE_DIRS, &[QUARANTINE_DIR], i64::MIN);
     if synced.as_ref().is_err_and(is_media_error) {
         // The kernel reports the error only once. If this fails too, the disk needs a remount.
-        let _ = std::fs::write(root.join(failure_marker::PATH), []);
+        let _ = fs::write(root.join(failure_marker::PATH), []);
     }
     synced.map_err(|error| with_remedy(&error))
 }
@@ -115,13 +116,34 @@ pub fn is_journal_copied(storage: &Storage) -> LocalBoxFuture<'_, Result<bool, R
 }
 
 /// Whether the file at `path` is known to be unchanged since the last run began. The times of a copy
-/// say nothing about that.
+/// say nothing about that: its ctimes are new, and the broker itself sets segments' mtimes back.
 pub(super) async fn predates_last_run(storage: &Storage, path: &Path) -> io::Result<bool> {
     if find_origin(storage).await? != Origin::Original {
         return Ok(false);
     }
     let start = storage.file_stamp(&start_checkpoint_path()).await?;
     Ok(storage.file_stamp(path).await?.changed_ns < start.changed_ns)
+}
+
+/// Like `predates_last_run`, for offline work on the data directory at `root`.
+pub fn predates_last_run_blocking(root: &Path, path: &Path) -> io::Result<bool> {
+    let stamp = |path: &Path| fs::metadata(path).map(|it| FileStamp::of(&it));
+    let read_head = |path: &Path, len: usize| -> io::Result<Vec<u8>> {
+        let (file, mut head) = (fs::File::open(root.join(path))?, Vec::new());
+        file.take(len as u64).read_to_end(&mut head)?;
+        Ok(head)
+    };
+    let start = stamp(&root.join(start_checkpoint_path()))?;
+    for entry in fs::read_dir(root.join(JOURNAL_FOLDER))? {
+        let path = Path::new(JOURNAL_FOLDER).join(entry?.file_name());
+        if is_written_in_place(&path) && is_restored(stamp(&root.join(path))?, start) {
+            return Ok(false);
+        }
+    }
+    let head = read_head(&start_checkpoint_path(), HEADER_BYTES)?;
+    let recorded = if_found(read_head(Path::new(IDENTITY), IDENTITY_BYTES_MAX))?;
+    let origin = origin_by_identity(start, &head, &recorded.unwrap_or_default());
+    Ok(origin == Origin::Original && stamp(path)?.changed_ns < start.changed_ns)
 }
 
 async fn find_origin(storage: &Storage) -> io::Result<Origin> {
@@ -143,17 +165,27 @@ async fn find_origin(storage: &Storage) -> io::Result<Origin> {
         }
         read => read?,
     };
-    let (Some((_, generation)), Some(recorded)) = (header(&head), Identity::decode(&recorded))
-    else {
-        return Ok(Origin::Unknown);
+    Ok(origin_by_identity(start, &head, &recorded))
+}
+
+/// Compares the stamp and the header of `start.checkpoint` with the bytes of `start.identity`.
+fn origin_by_identity(start: FileStamp, head: &[u8], recorded: &[u8]) -> Origin {
+    let (Some((_, generation)), Some(recorded)) = (header(head), Identity::decode(recorded)) else {
+        return Origin::Unknown;
     };
-    Ok(if recorded == Identity::of(generation, start) {
+    if recorded == Identity::of(generation, start) {
         Origin::Original
     } else if recorded.generation < generation.number {
         Origin::Unknown
     } else {
         Origin::Copy
-    })
+    }
+}
+
+/// The journal's other files are renamed into place, which changes only their ctime, as a restore does.
+fn is_written_in_place(path: &Path) -> bool {
+    matches!(ShardFile::of(path), Some((_, ShardFile::Journal(_))))
+        || ShardFile::progress_owner(path).is_some()
 }
 
 /// Finds `rsync -a`, which skips `start.checkpoint` if the snapshot is of the last run.
@@ -161,10 +193,7 @@ async fn has_restored_file(storage: &Storage, start: FileStamp) -> io::Result<bo
     let dir = Path::new(JOURNAL_FOLDER);
     for entry in storage.list(dir).await? {
         let path = dir.join(entry.name);
-        // The other files are renamed into place, which changes only their ctime too.
-        let is_written_in_place = matches!(ShardFile::of(&path), Some((_, ShardFile::Journal(_))))
-            || ShardFile::progress_owner(&path).is_some();
-        if is_written_in_place
+        if is_written_in_place(&path)
             && let Some(file) = if_found(storage.file_stamp(&path).await)?
             && is_restored(file, start)
         {

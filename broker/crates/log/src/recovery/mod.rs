@@ -48,7 +48,10 @@ use crate::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use crate::resources::failure_marker;
 pub use checkpoint_digest::CheckpointDigest;
 use copied_directory::record_identity;
-pub use copied_directory::{is_journal_copied, sync_data_directory, sync_data_directory_blocking};
+pub use copied_directory::{
+    is_journal_copied, predates_last_run_blocking, sync_data_directory,
+    sync_data_directory_blocking,
+};
 use deleted::complete_deleted;
 pub use departed::AbsenceReason;
 use departed::finish_departures;

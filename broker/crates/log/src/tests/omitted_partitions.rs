@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use corelog_protocol::Durability;
-use corelog_runtime::sim::SimulatedDisk;
+use corelog_runtime::sim::{CopyTool, SimulatedDisk};
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{BLOCK, Simulator};
 use rand::rngs::StdRng;
@@ -109,6 +109,71 @@ fn a_power_cut_during_recovery_makes_no_partition_look_omitted() {
             assert_eq!(recover(&disk, &known(1)).await.unwrap().suspects, []);
         });
     }
+}
+
+#[test]
+fn a_file_that_is_left_from_a_truncation_is_no_trace_of_a_later_run() {
+    assert!(!is_suspect(None, true, Trimmed::BeforeLastRun));
+}
+
+#[test]
+fn a_file_that_the_last_run_trimmed_is_a_trace_in_a_copy_too() {
+    let tools = [CopyTool::Fresh, CopyTool::Changed, CopyTool::InPlace].map(Some);
+    for tool in [None].into_iter().chain(tools) {
+        for has_identity in [true, false] {
+            let is_suspect = is_suspect(tool, has_identity, Trimmed::InLastRun);
+            assert!(is_suspect, "{tool:?}, identity: {has_identity}");
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Trimmed {
+    BeforeLastRun,
+    InLastRun,
+}
+
+/// A segment lies beyond the partition's end, and no shard of the last run has left a file.
+fn is_suspect(tool: Option<CopyTool>, has_identity: bool, trimmed: Trimmed) -> bool {
+    let mut simulator = Simulator::new(1);
+    let (disk, sim_disk) = (storage(&simulator), simulator.disk());
+    simulator.run(async {
+        let rig = start(disk.clone(), small_options(), &[LogConfig::default()]).await;
+        let (log, batch) = (&rig.logs[&0], batch(&[vec![7; 100]], 1));
+        let appended = log.append(&batch, log.log_end_offset(), EPOCH, None);
+        appended.await.unwrap();
+        rig.shard.close().await.unwrap();
+    });
+    let trim = || {
+        let segment = Path::new("data/topic-0/00000000000000000005.log");
+        disk.replace_file(segment, &[1; 100])
+    };
+    if trimmed == Trimmed::BeforeLastRun {
+        simulator.run(trim()).unwrap();
+    }
+    simulator.kill();
+    let identity = Path::new("journal/start.identity");
+    let first_identity = sim_disk.contents(identity).unwrap();
+    simulator.run(async {
+        assert_eq!(recover(&disk, &known(1)).await.unwrap().suspects, []);
+        if !has_identity {
+            disk.replace_file(identity, &first_identity).await.unwrap();
+        }
+        if trimmed == Trimmed::InLastRun {
+            trim().await.unwrap();
+        }
+        for entry in disk.list(Path::new("journal")).await.unwrap() {
+            if entry.name.starts_with("shard-") {
+                let path = Path::new("journal").join(entry.name);
+                disk.remove_file(&path).await.unwrap();
+            }
+        }
+        if let Some(tool) = tool {
+            let folder = sim_disk.copy_folder(Path::new("")).unwrap();
+            sim_disk.copy_back(&folder, tool).unwrap();
+        }
+        !recover(&disk, &known(1)).await.unwrap().suspects.is_empty()
+    })
 }
 
 /// Closes a log cleanly, takes partitions out of its checkpoint and starts. Returns how many are

@@ -1,7 +1,9 @@
 //! Operations on files that another program, such as `cp`, may have copied: detecting that a file
 //! is a copy, and fsyncing it.
 
+use std::fs::Metadata;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use super::{Root, Storage, at};
@@ -16,6 +18,18 @@ pub struct FileStamp {
     pub changed_ns: i64,
     /// The mtime. A write sets both times, and a copy may then set this one back.
     pub modified_ns: i64,
+}
+
+impl FileStamp {
+    #[doc(hidden)]
+    pub fn of(found: &Metadata) -> Self {
+        let nanos = |seconds: i64, rest| seconds.saturating_mul(1_000_000_000).saturating_add(rest);
+        Self {
+            inode: found.ino(),
+            changed_ns: nanos(found.ctime(), found.ctime_nsec()),
+            modified_ns: nanos(found.mtime(), found.mtime_nsec()),
+        }
+    }
 }
 
 impl Storage {

@@ -317,12 +317,7 @@ impl Directory {
     pub(crate) async fn file_stamp(&self, path: &Path) -> io::Result<FileStamp> {
         let path = self.path(path);
         let found = blocking(move || fs::metadata(path)).await?;
-        let nanos = |seconds: i64, rest| seconds.saturating_mul(1_000_000_000).saturating_add(rest);
-        Ok(FileStamp {
-            inode: found.ino(),
-            changed_ns: nanos(found.ctime(), found.ctime_nsec()),
-            modified_ns: nanos(found.mtime(), found.mtime_nsec()),
-        })
+        Ok(FileStamp::of(&found))
     }
 
     pub(crate) async fn set_modified(&self, path: &Path, modified_ms: i64) -> io::Result<()> {

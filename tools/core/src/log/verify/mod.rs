@@ -230,7 +230,7 @@ impl Verify<'_> {
             if owner
                 .filter(is_here)
                 .is_some_and(|id| journal.may_leave_out(id))
-                && let Some(finding) = left_out::finding(partition, known.place)
+                && let Some(finding) = left_out::finding(&dir.root, partition, known.place)
             {
                 let remedy = remedy.replace(" --apply", " --accept --apply");
                 self.findings.add(finding.with_remedy(&remedy));

@@ -73,7 +73,7 @@ impl SimulatedDisk {
                 (Entry::Directory(_), _) => state.namespace.remove_directory(&path, sequence)?,
             }
         }
-        for (path, image) in &snapshot.entries {
+        for ((path, image), modified_ns) in snapshot.entries.iter().zip(&snapshot.modified_ns) {
             let Some(image) = image else {
                 state.namespace.create_directories(path, sequence)?;
                 continue;
@@ -85,7 +85,7 @@ impl SimulatedDisk {
             };
             state.finish_change(inode, Change::CopyOf(Box::new(image.clone())), None)?;
             // All three tools preserve the mtime.
-            state.inode(inode).modified_ns -= COPY_DELAY_NS;
+            state.inode(inode).modified_ns = *modified_ns;
         }
         // What the next process writes is newer than the copied files.
         state.stamp_ns += 1;

@@ -15,6 +15,8 @@ pub struct DirectorySnapshot {
     pub(super) root: PathBuf,
     /// In pre-order. Directories have no image.
     pub(super) entries: Vec<(PathBuf, Option<Image>)>,
+    /// The mtime of each entry, which is 0 for a directory.
+    pub(super) modified_ns: Vec<i64>,
 }
 
 impl SimulatedDisk {
@@ -66,9 +68,14 @@ impl SimulatedDisk {
             Entry::File(inode) => Some(state.inodes[&inode].current.clone()),
             Entry::Directory(_) => None,
         };
+        let modified_ns = |(_, entry): &(PathBuf, Entry)| match entry {
+            Entry::File(inode) => state.inodes[inode].modified_ns,
+            Entry::Directory(_) => 0,
+        };
         let entries = state.walk(path)?.into_iter();
         Ok(DirectorySnapshot {
             root: path.to_path_buf(),
+            modified_ns: entries.as_slice().iter().map(modified_ns).collect(),
             entries: entries.map(|(at, it)| (at, image_of(it))).collect(),
         })
     }
@@ -131,10 +138,14 @@ impl SimulatedDisk {
 impl DirectorySnapshot {
     /// The snapshot of a subdirectory, or `None` if it did not exist.
     pub fn part(&self, dir: &Path) -> Option<Self> {
-        let within = self.entries.iter().filter(|it| it.0.starts_with(dir));
-        let entries: Vec<_> = within.cloned().collect();
-        let root = dir.to_path_buf();
-        (!entries.is_empty()).then_some(Self { root, entries })
+        let entries = self.entries.iter().zip(&self.modified_ns);
+        let within = entries.filter(|((path, _), _)| path.starts_with(dir));
+        let (entries, modified_ns): (Vec<_>, _) = within.map(|(it, ns)| (it.clone(), *ns)).unzip();
+        (!entries.is_empty()).then(|| Self {
+            root: dir.to_path_buf(),
+            entries,
+            modified_ns,
+        })
     }
 }
 
